@@ -107,6 +107,8 @@ fn repositories_are_checked_out_and_cached(site: &Site) {
     assert_eq!(site.build("", &format!("ADD --chmod=775 $S/old/app.git#{first} a"), "cat a/version; stat -c %a a"), "0 775");
     assert_eq!(site.requests_of_rebuild(), 0);
     site.assert_fails(&format!("ADD --checksum={first} $S/app.git ."), "expected checksum to match");
+    site.sh("git init -q www/large.git; cd www/large.git; cp ../large .; git add .; git commit -qm 1").unwrap();
+    site.assert_fails("ADD $S/large.git .", "build_context_limit");
     site.assert_fails("ADD $S/app.git#none .", "has no reference");
     site.assert_fails("ADD $S/app.git#v1:link .", "has no directory");
 }

@@ -102,7 +102,7 @@ impl<'a> Repository<'a> {
         if self.source.submodules && tree.join(".gitmodules").exists() {
             self.git.run(tree, &["submodule", "--quiet", "update", "--init", "--recursive", "--depth=1"]).await?;
         }
-        Ok(())
+        self.git.check_size().await
     }
 
     fn failed(&self, failure: Failure) -> Failure {

@@ -6,6 +6,7 @@ use std::{
     os::fd::AsRawFd,
     path::Path,
     process::Stdio,
+    time::Duration,
 };
 
 use rcon_types::{Failure, FailureKind};
@@ -16,7 +17,7 @@ use tokio::{
 
 use super::{
     super::{
-        internal,
+        blocking, internal,
         ssh::{Access, SshSocket},
     },
     Remotes,
@@ -28,6 +29,8 @@ use super::{
 const OUTPUT_BYTES: u64 = 1 << 20;
 /// The most lines of Git's that a failure shows, and the most characters of each.
 const SHOWN: (usize, usize) = (6, 300);
+/// How often the size of a repository is checked while Git runs.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// The id of the SSH agent that Git uses.
 const AGENT: &str = "default";
 
@@ -91,7 +94,10 @@ impl<'a> Git<'a> {
         let _agent = self.forward_agent(&mut command)?;
         let mut child = command.current_dir(working_directory).spawn().map_err(internal("could not start Git"))?;
         let (input, output, errors) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        let finished = self.remotes.bounded(async { tokio::try_join!(read(output), read(errors), child.wait()) }).await;
+        let finished = tokio::select! {
+            finished = self.remotes.bounded(async { tokio::try_join!(read(output), read(errors), child.wait()) }) => finished,
+            failure = self.outgrows_limit() => Err(failure),
+        };
         drop(input);
         // Git must have stopped before its directory is removed.
         child.wait().await.map_err(internal("could not wait for Git"))?;
@@ -106,6 +112,21 @@ impl<'a> Git<'a> {
                 let printable = |line: &str| line.chars().filter(|character| !character.is_control()).take(SHOWN.1).collect::<String>();
                 failure.causes.extend(errors.lines().filter(|line| !line.is_empty()).take(SHOWN.0).map(printable));
                 Err(failure.hint("check the address; a private repository needs `--ssh default` or the secret `GIT_AUTH_TOKEN`"))
+            }
+        }
+    }
+
+    /// Fails if the repository takes more disk space than a download may.
+    pub async fn check_size(&self) -> Result<(), Failure> {
+        let directory = self.directory.to_owned();
+        self.remotes.check_size(blocking(move || Ok(rcon_engine::directory_bytes(&directory))).await?)
+    }
+
+    async fn outgrows_limit(&self) -> Failure {
+        loop {
+            tokio::time::sleep(MEASURE_INTERVAL).await;
+            if let Err(failure) = self.check_size().await {
+                return failure;
             }
         }
     }

@@ -9,7 +9,7 @@ use std::{
 
 use futures::StreamExt;
 use rcon_build::graph::HttpSource;
-use rcon_types::{ByteSize, Failure, FailureKind};
+use rcon_types::{Failure, FailureKind};
 use ring::digest::{Context, SHA256, SHA384, SHA512};
 use tokio::{fs::File, io::AsyncWriteExt};
 
@@ -57,10 +57,7 @@ async fn receive(
     while let Some(piece) = body.next().await {
         let piece = piece.map_err(|error| Failure::from_error(FailureKind::Unavailable, &error).hint("build again"))?;
         size_bytes += piece.len() as u64;
-        if size_bytes > remotes.parts.limit_bytes {
-            return Err(invalid(format!("it is larger than the limit of {}", ByteSize(remotes.parts.limit_bytes)))
-                .hint("raise the setting `build_context_limit` of rcond"));
-        }
+        remotes.check_size(size_bytes)?;
         hash.update(&piece);
         file.write_all(&piece).await.map_err(write_failed)?;
     }

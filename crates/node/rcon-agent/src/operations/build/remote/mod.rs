@@ -18,7 +18,7 @@ use std::{
 use rcon_build::graph::{HttpSource, Origin};
 use rcon_image::{Digest, Transfers};
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, MutexExt};
+use rcon_types::{ByteSize, Failure, FailureKind, MutexExt};
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +34,7 @@ pub struct RemoteParts {
     /// A directory that is removed with the build. It need not exist.
     pub scratch: PathBuf,
     pub ssh: SshAgents,
-    /// The largest download.
+    /// The largest download, and the most disk space of a checkout with its history.
     pub limit_bytes: u64,
     pub cancel: CancellationToken,
 }
@@ -104,6 +104,14 @@ impl Remotes {
 
     async fn download(&self, http: &HttpSource, source: &Source) -> Result<String, Failure> {
         source.downloaded.get_or_try_init(|| rcon_spawn::boxed(http::download(http, &source.directory, self))).await.cloned()
+    }
+
+    fn check_size(&self, size_bytes: u64) -> Result<(), Failure> {
+        if size_bytes > self.parts.limit_bytes {
+            let message = format!("it is larger than the limit of {}", ByteSize(self.parts.limit_bytes));
+            return Err(Failure::new(FailureKind::ResourceExhausted, message).hint("raise the setting `build_context_limit` of rcond"));
+        }
+        Ok(())
     }
 
     /// Drops the work when the build is cancelled or the deadline passes.
