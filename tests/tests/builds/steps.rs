@@ -144,11 +144,14 @@ fn a_step_ends_with_its_shim(site: &Site) {
     let sleepers = || site.sh("grep -slx sleep /proc/[0-9]*/comm || true");
     std::thread::scope(|scope| {
         let build = scope.spawn(|| site.build("", "RUN /bin/sleep 60 & /bin/sleep 60; true"));
-        eventually("the step runs", || {
-            ensure!(sleepers()?.lines().count() == 2);
-            Ok(())
+        let sleeper = eventually("the step runs", || {
+            let found = sleepers()?;
+            ensure!(found.lines().count() == 2);
+            Ok(found.split('/').nth(2).unwrap().to_owned())
         });
-        site.0.lab.kill("h1", Some("rcon-shim")).unwrap();
+        let parent = |pid: &str| site.sh(&format!("cut -d ' ' -f 4 /proc/{pid}/stat")).unwrap();
+        let shim = parent(&parent(&sleeper));
+        site.sh(&format!("grep -x rcon-shim /proc/{shim}/comm; kill -KILL {shim}")).unwrap();
         let failure = build.join().unwrap().unwrap_err().to_string();
         assert!(failure.contains("its shim ended with signal: 9"), "{failure}");
     });
