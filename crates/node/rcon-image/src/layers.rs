@@ -133,16 +133,21 @@ impl LayerStore {
 
     /// Removes a layer; one that is not there is no error. It loses its name first, so that no half of it is ever seen.
     pub(crate) fn remove(&self, chain_id: &Digest) -> Result<(), ImageError> {
+        self.detach(chain_id)?.map_or(Ok(()), |doomed| fs::remove_dir_all(&doomed).map_err(ImageError::io("remove", doomed)))
+    }
+
+    /// Takes a layer's name, and returns the directory that is left to delete.
+    pub(crate) fn detach(&self, chain_id: &Digest) -> Result<Option<PathBuf>, ImageError> {
         self.unsynced.locked().remove(chain_id);
         let source = self.root.join(chain_id.hex());
         let doomed = self.temporary.join(format!("gone-{}", self.next.fetch_add(1, Ordering::Relaxed)));
         // The directory may need another block for the new name.
         let reserve = rcon_disk::Reserve::of(self.root.parent().unwrap_or(&self.root));
         match reserve.retry(rcon_disk::Priority::Essential, |error| rcon_disk::is_full(error), || fs::rename(&source, &doomed)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             other => other.map_err(ImageError::io("remove", &source))?,
         }
-        fs::remove_dir_all(&doomed).map_err(ImageError::io("remove", doomed))
+        Ok(Some(doomed))
     }
 
     /// Chain ids of all layers, in no order.

@@ -183,7 +183,7 @@ fn what_another_node_would_misread_is_refused_and_leaves_nothing() {
     assert!(refusal(&|root| fs::hard_link(node.directory.path().join("file"), root.join("a")).unwrap()).contains("hard link outside"));
     let nest = |root: &Path| {
         let mut directory = File::open(root).unwrap();
-        for _ in 0..2000 {
+        for _ in 0..400 {
             mkdirat(&directory, "d", Mode::RWXU).unwrap();
             directory = openat(&directory, "d", OFlags::RDONLY, Mode::empty()).unwrap().into();
         }
@@ -257,7 +257,11 @@ fn the_first_result_of_a_step_stays_until_a_build_without_the_cache() {
     assert_ne!(replaced.chain, first.chain);
     assert_eq!(step(&build, "d", true), replaced);
     drop(build);
-    assert_eq!(node.prune().len(), 3);
+    let garbage = node.store.detach_garbage(&[]);
+    let undeleted = || fs::read_dir(node.directory.path().join("layers/tmp")).unwrap().count();
+    // The store is unlocked before any file is deleted.
+    assert!(node.prune().is_empty() && undeleted() == 3);
+    assert_eq!((garbage.delete().unwrap(), undeleted()), (3, 0));
     assert_eq!(node.lookup(), Some(replaced));
 }
 

@@ -97,7 +97,8 @@ impl Engine {
     /// # Errors
     /// When something cannot be removed.
     pub async fn collect_image_garbage(&self) -> Result<u64, EngineError> {
-        self.with_usage(|images, usage| Ok(images.collect_garbage(usage.layers)?.bytes)).await
+        let garbage = self.with_usage(|images, usage| Ok(images.detach_garbage(usage.layers))).await?;
+        blocking(move || Ok(garbage.delete()?)).await
     }
 
     /// Does what may take content away, while no container comes to be.

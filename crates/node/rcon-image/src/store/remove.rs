@@ -193,6 +193,16 @@ impl ImageStore {
 
     /// Removes what neither an image nor an operation under way refers to. The caller holds `sweep` alone.
     pub(super) fn collect(&self, images: &BTreeMap<ImageId, Arc<Image>>, keep: &[Digest]) -> Result<Collected, ImageError> {
+        self.collect_with(images, keep, &mut |layer| self.layers.remove(layer))
+    }
+
+    /// The same, with the caller's way to remove a layer.
+    pub(super) fn collect_with(
+        &self,
+        images: &BTreeMap<ImageId, Arc<Image>>,
+        keep: &[Digest],
+        remove_layer: &mut dyn FnMut(&Digest) -> Result<(), ImageError>,
+    ) -> Result<Collected, ImageError> {
         if !self.damaged().is_empty() {
             tracing::warn!("skipping garbage collection while an image is damaged: its references are unknown");
             return Ok(Collected::default());
@@ -229,7 +239,7 @@ impl ImageStore {
         }
         for layer in self.layers.list()?.into_iter().filter(|layer| !used_layers.contains(layer)) {
             collected.bytes += self.layers.bytes(&layer);
-            self.layers.remove(&layer)?;
+            remove_layer(&layer)?;
             collected.layers.push(layer);
         }
         self.intents.withdraw(|manifest| !self.content.contains(manifest))?;
