@@ -169,7 +169,16 @@ fn a_committed_layer_equals_what_another_node_unpacks() {
     assert_eq!(unpacked, expected);
     // A step may give a layer that was pulled before. Its blob is then packed from the unpacked files.
     assert_eq!(commit(&other.build(), |root| fs::rename(other.top(&chain), root).unwrap()).unwrap(), chain);
-    for kept in ["gone-2 whiteout", "opaque=y", "program-2 106755 3000000:8 2", "capability", "user.z", "posix_acl_access", "(5, 0)"] {
+    for kept in [
+        "gone-2 whiteout",
+        "opaque=y",
+        "program-2 106755 3000000:8 2",
+        "capability",
+        "user.z",
+        "posix_acl_access",
+        "(5, 0)",
+        "(-2, 500000000)",
+    ] {
         assert!(expected.contains(kept), "{kept}: {expected}");
     }
 }

@@ -1,6 +1,6 @@
 //! Makes the upper directory of an overlay equal to what another node unpacks from its archive, in place.
 //!
-//! Sockets, fractions of seconds, the metadata of the root and the extended attributes that do not travel are removed. What another node
+//! Sockets, the metadata of the root and the extended attributes that do not travel are removed. What another node
 //! would misread or refuse is an error. No link is followed, and nothing else may write to the directory.
 
 use std::{
@@ -114,8 +114,8 @@ impl Walk<'_> {
             _ => self.retain_attributes(parent, name, path, |_| false)?,
         }
         // Removing a socket changes the time of its directory.
-        if stat.st_mtime_nsec != 0 || kind == FileType::Directory {
-            let time = Timespec { tv_sec: stat.st_mtime, tv_nsec: 0 };
+        if kind == FileType::Directory {
+            let time = Timespec { tv_sec: stat.st_mtime, tv_nsec: stat.st_mtime_nsec as _ };
             let times = Timestamps { last_access: time, last_modification: time };
             utimensat(parent, name, &times, AtFlags::SYMLINK_NOFOLLOW).map_err(failed(path))?;
         }

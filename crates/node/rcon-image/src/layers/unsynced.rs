@@ -174,7 +174,9 @@ fn write_pending_note(directory: &Path, note: &LayerNote) -> Result<(), ImageErr
 
 fn pack(root: &Path, output: &mut dyn Write, cancelled: &AtomicBool) -> Result<(), ImageError> {
     let directory = File::open(root).map_err(ImageError::io("open", root))?;
-    let mut packer = Packer::new(BufWriter::with_capacity(COPY_BYTES, Cancellable { output, cancelled }), PackStyle::Layer);
+    // With whole seconds, `make` or Cargo could take an edited file to be older than its artifact in a cache mount.
+    let mut packer =
+        Packer::new(BufWriter::with_capacity(COPY_BYTES, Cancellable { output, cancelled }), PackStyle::Layer).with_exact_times();
     packer.add_all(directory.as_fd()).and_then(|()| packer.finish().map(drop)).map_err(|error| match error {
         _ if cancelled.load(Ordering::Relaxed) => ImageError::Cancelled,
         PackError::Read { path, source } => ImageError::io("read", root.join(path))(source),

@@ -68,6 +68,7 @@ pub struct Packer<W: Write> {
     skipped: Vec<Vec<u8>>,
     /// The numbers that the users of the tree have here.
     ids: Option<IdMap>,
+    has_exact_times: bool,
 }
 
 pub(crate) const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
@@ -79,7 +80,7 @@ fn unreadable(path: &[u8]) -> impl Fn(Errno) -> PackError + '_ {
 impl<W: Write> Packer<W> {
     /// A stream that ends up in `output`.
     pub fn new(output: W, style: PackStyle) -> Self {
-        Self { output, style, links: HashMap::new(), buffer: vec![0; COPY_BYTES], skipped: Vec::new(), ids: None }
+        Self { output, style, links: HashMap::new(), buffer: vec![0; COPY_BYTES], skipped: Vec::new(), ids: None, has_exact_times: false }
     }
 
     /// Leaves these paths of the stream out.
@@ -93,6 +94,12 @@ impl<W: Write> Packer<W> {
     #[must_use]
     pub fn with_ids(mut self, ids: Option<IdMap>) -> Self {
         self.ids = ids;
+        self
+    }
+
+    /// Keeps fractions of seconds, whatever the style.
+    pub(crate) fn with_exact_times(mut self) -> Self {
+        self.has_exact_times = true;
         self
     }
 
@@ -268,7 +275,7 @@ impl<W: Write> Packer<W> {
             attributes.sort();
         }
         let exact = self.style == PackStyle::Exact;
-        let nanoseconds = if exact { i64::try_from(stat.st_mtime_nsec).unwrap_or(0) } else { 0 };
+        let nanoseconds = if exact || self.has_exact_times { i64::try_from(stat.st_mtime_nsec).unwrap_or(0) } else { 0 };
         let travels = |name: &[u8]| {
             let is_overlays = name.starts_with(b"trusted.overlay.") || name.starts_with(b"user.overlay.");
             !is_overlays && (exact || name == b"security.capability" || crate::acl::is_acl(name) || name.starts_with(b"user."))
