@@ -58,9 +58,13 @@ impl Drop for NewLayer {
     }
 }
 
-/// Distinguishes an unsynced layer from a later one with the same chain id, which an earlier `syncfs` has not covered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct UnsyncedLayer(u64);
+pub(super) enum UnsyncedLayer {
+    /// The number tells it from a later layer with the same chain id, which an earlier `syncfs` has not covered.
+    Pending(u64),
+    /// A `syncfs` has failed. The kernel reports a lost write only once, so no later one proves the layer durable.
+    Failed,
+}
 
 impl LayerStore {
     pub(crate) fn new_layer(&self) -> Result<NewLayer, ImageError> {
@@ -85,13 +89,13 @@ impl LayerStore {
     /// Gives a layer its name without a sync. One that is there already is kept.
     pub(crate) fn commit_unsynced(&self, layer: NewLayer, note: &LayerNote, chain_id: &Digest) -> Result<(), ImageError> {
         write_pending_note(&layer.0, note)?;
-        self.install(&layer.0, chain_id, Some(UnsyncedLayer(self.serial())))
+        self.install(&layer.0, chain_id, Some(UnsyncedLayer::Pending(self.serial())))
     }
 
     /// Whether a build may use a layer. An unverified one is read in full. The caller has pinned the layer and holds its lock.
     pub(crate) fn verify(&self, chain_id: &Digest, diff_id: &Digest, cancelled: &AtomicBool) -> Result<bool, ImageError> {
         let (home, root) = (self.root.join(chain_id.hex()), self.dir(chain_id));
-        if !root.is_dir() {
+        if !root.is_dir() || self.has_failed(chain_id) {
             return Ok(false);
         }
         // In this order, as a concurrent sync moves a layer from the first state to the second.
@@ -102,7 +106,7 @@ impl LayerStore {
         match self.normalize_and_digest(&root, cancelled) {
             Ok(note) if note.diff_id == *diff_id => {
                 write_pending_note(&home, &note)?;
-                self.unsynced.locked().insert(*chain_id, UnsyncedLayer(self.serial()));
+                self.unsynced.locked().insert(*chain_id, UnsyncedLayer::Pending(self.serial()));
                 Ok(true)
             }
             Err(ImageError::Cancelled) => Err(ImageError::Cancelled),
@@ -115,12 +119,24 @@ impl LayerStore {
 
     /// Makes these layers durable. If that needs a `syncfs`, all other unsynced layers become durable too.
     pub(crate) fn sync(&self, needed: &[Digest]) -> Result<(), ImageError> {
+        self.sync_with(needed, || Ok(rustix::fs::syncfs(File::open(&self.root)?)?))
+    }
+
+    /// Whether a layer can never become durable, and has to be collected.
+    pub(crate) fn has_failed(&self, chain_id: &Digest) -> bool {
+        self.unsynced.locked().get(chain_id) == Some(&UnsyncedLayer::Failed)
+    }
+
+    fn sync_with(&self, needed: &[Digest], syncfs: impl FnOnce() -> io::Result<()>) -> Result<(), ImageError> {
         let covered = self.unsynced.locked().clone();
         if !needed.iter().any(|chain_id| covered.contains_key(chain_id)) {
             return Ok(());
         }
-        File::open(&self.root).and_then(|root| Ok(rustix::fs::syncfs(root)?)).map_err(ImageError::io("sync", &self.root))?;
-        for (chain_id, layer) in &covered {
+        if let Err(error) = syncfs() {
+            self.unsynced.locked().values_mut().for_each(|layer| *layer = UnsyncedLayer::Failed);
+            return Err(ImageError::io("sync", &self.root)(error));
+        }
+        for (chain_id, layer) in covered.iter().filter(|(_, layer)| **layer != UnsyncedLayer::Failed) {
             let mut unsynced = self.unsynced.locked();
             if unsynced.get(chain_id) == Some(layer) {
                 let home = self.root.join(chain_id.hex());
@@ -128,6 +144,9 @@ impl LayerStore {
                 rcon_disk::ignore_missing(fs::rename(home.join(PENDING_NOTE), home.join(NOTE))).map_err(ImageError::io("name", home))?;
                 unsynced.remove(chain_id);
             }
+        }
+        if let Some(failed) = needed.iter().find(|chain_id| self.has_failed(chain_id)) {
+            return Err(ImageError::DamagedStep(*failed));
         }
         // If one of the others loses its note, it is only verified again.
         let mut homes = needed.iter().filter(|chain_id| covered.contains_key(chain_id)).map(|chain_id| self.root.join(chain_id.hex()));
@@ -197,5 +216,27 @@ impl Write for Cancellable<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.output.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{UnpackLimits, Unpacker};
+
+    #[test]
+    fn a_layer_whose_sync_has_failed_must_be_made_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = LayerStore::open(directory.path().join("layers"), Unpacker::Thread, UnpackLimits::default()).unwrap();
+        let id = Digest::of(b"layer");
+        let commit = || store.commit_unsynced(store.new_layer().unwrap(), &LayerNote { diff_id: id, size_bytes: 0 }, &id).unwrap();
+        commit();
+        store.sync_with(&[id], || Err(io::ErrorKind::StorageFull.into())).unwrap_err();
+        assert!(matches!(store.sync(&[id]), Err(ImageError::DamagedStep(_))));
+        assert!(store.note(&id).is_none() && !store.verify(&id, &id, &AtomicBool::new(false)).unwrap());
+        store.remove(&id).unwrap();
+        commit();
+        store.sync(&[id]).unwrap();
+        assert!(store.note(&id).is_some());
     }
 }

@@ -135,7 +135,10 @@ impl BuildContent {
             blobs.push(blob);
         }
         // First, as its `syncfs` leaves the syncs of the blobs nothing to write.
-        store.layers.sync(chain.layers())?;
+        if let Err(error) = store.layers.sync(chain.layers()) {
+            store.steps.remove(|_, record| record.layers.iter().any(|layer| store.layers.has_failed(&layer.chain_id)))?;
+            return Err(error);
+        }
         store.content.name_all(written)?;
         Ok(blobs)
     }
