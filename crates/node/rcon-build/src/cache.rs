@@ -2,7 +2,7 @@
 
 mod directories;
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use rcon_proto::v1;
 
@@ -37,19 +37,30 @@ pub fn to_remove(records: &[v1::BuildCacheRecord], request: &v1::PruneBuildCache
 }
 
 /// The ids to remove so that at most `keep_bytes` and [`RECORDS`] records are left.
+/// A record that an image shares takes no space of its own, so only the limit on the number applies to it.
 #[must_use]
 pub fn over_limit(records: &[v1::BuildCacheRecord], keep_bytes: u64) -> Vec<String> {
-    let for_size = to_remove(records, &v1::PruneBuildCacheRequest { keep_bytes, until_ms: 0 });
-    let excess = records.len().saturating_sub(RECORDS);
-    if for_size.len() >= excess {
-        return for_size;
-    }
-    to_remove(records, &v1::PruneBuildCacheRequest::default()).into_iter().take(excess).collect()
+    let reclaimable: Vec<_> = records.iter().filter(|record| !record.is_shared).cloned().collect();
+    let mut ids = to_remove(&reclaimable, &v1::PruneBuildCacheRequest { keep_bytes, until_ms: 0 });
+    let excess = (records.len() - ids.len()).saturating_sub(RECORDS);
+    let taken: BTreeSet<String> = ids.iter().cloned().collect();
+    ids.extend(to_remove(records, &v1::PruneBuildCacheRequest::default()).into_iter().filter(|id| !taken.contains(id)).take(excess));
+    ids
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_image_evicts_neither_its_own_steps_nor_others() {
+        let records = [
+            v1::BuildCacheRecord { id: "step".into(), size_bytes: 100, is_shared: true, ..Default::default() },
+            v1::BuildCacheRecord { id: "mount".into(), size_bytes: 10, last_used_ms: 1, ..Default::default() },
+        ];
+        assert!(over_limit(&records, 10).is_empty());
+        assert_eq!(over_limit(&records, 9), ["mount"]);
+    }
 
     #[test]
     fn the_stricter_of_the_two_limits_applies() {

@@ -34,7 +34,7 @@ pub struct StepUsage {
     pub created_ms: u64,
     /// When the last build that used it ended, in ms since 1970.
     pub last_used_ms: u64,
-    /// Whether an image has its layer too.
+    /// Whether an image has its result too.
     pub is_shared: bool,
 }
 
@@ -55,7 +55,7 @@ impl ImageStore {
         let usage = |(key, record): (Digest, Record)| StepUsage {
             key,
             size_bytes: record.layers.iter().map(|layer| layer.size_bytes).sum(),
-            is_shared: record.layers.iter().any(|layer| in_images.contains(&layer.chain_id)),
+            is_shared: record.result.is_some_and(|chain_id| in_images.contains(&chain_id)),
             description: record.description,
             created_ms: record.created_ms,
             last_used_ms: record.last_used_ms,
@@ -80,7 +80,9 @@ impl ImageStore {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) layers: Vec<RecordedLayer>,
-    /// The number of layers below them.
+    /// The chain id after the step, also if it has added no layer.
+    pub(super) result: Option<Digest>,
+    /// The number of layers before the step.
     pub(super) depth: usize,
     pub(super) description: String,
     pub(super) created_ms: u64,

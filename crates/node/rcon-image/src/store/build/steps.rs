@@ -91,7 +91,9 @@ impl BuildContent {
             .map(|(&chain_id, &diff_id)| RecordedLayer { chain_id, diff_id, size_bytes: self.store.layers.bytes(&chain_id) })
             .collect();
         let description = step.description.chars().take(DESCRIPTION_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-        self.store.steps.insert(step.key, Record { layers, depth, description, created_ms, last_used_ms: created_ms })?;
+        self.store
+            .steps
+            .insert(step.key, Record { layers, result: step.result.id(), depth, description, created_ms, last_used_ms: created_ms })?;
         self.used_keys.locked().insert(step.key);
         self.unreferenced.locked().retain(|digest| !step.result.layers().iter().skip(depth).any(|recorded| recorded == digest));
         Ok(CachedStep { chain: step.result.clone(), created_ms })
