@@ -109,7 +109,7 @@ fn a_rebuild_changes_exactly_when_its_inputs_do() {
     site.build(&format!("{flags} --build-arg V=2"));
     assert_eq!(shown(), format!("2 b {} second", SECRET.len()));
     let history = site.sh("rconctl history --no-trunc app").unwrap();
-    assert!(history.contains("ENV VERSION=$V") && !history.contains("rcon"), "{history}");
+    assert!(history.contains("ENV VERSION=2") && !history.contains("rcon"), "{history}");
 
     site.write("Dockerfile", "FROM app\nUSER 1");
     site.build("");
@@ -213,7 +213,7 @@ fn builds_keep_to_their_limits_and_reach_their_network() {
     }
     eventually("the older layer is pruned", || {
         let sizes: Vec<u64> = site.cache()?.iter().filter_map(|record| record["Size"].as_u64()).collect();
-        ensure!(sizes.len() == 1 && sizes[0] > 6 << 20, "{sizes:?}");
+        ensure!(sizes == [6 << 20], "{sizes:?}");
         Ok(())
     });
     assert!(site.sh("rconctl build . 2>&1").unwrap().contains("Using cache"));

@@ -1,3 +1,5 @@
+//! The configuration and the history of the planned image.
+
 use super::*;
 
 fn history(configuration: &Value, field: &str) -> Vec<Value> {

@@ -1,3 +1,5 @@
+//! What changes the cache key of a step, and what does not.
+
 use rcon_proto::v1;
 
 use super::*;

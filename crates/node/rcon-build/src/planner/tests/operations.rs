@@ -1,3 +1,5 @@
+//! The operations and inputs that instructions become.
+
 use super::*;
 use crate::graph::{CopySource, Credential, GitSource, InputId, Mount, Origin, Permissions, Selection};
 

@@ -1,3 +1,5 @@
+//! Dockerfiles and requests that the planner refuses or warns of.
+
 use super::*;
 
 #[track_caller]

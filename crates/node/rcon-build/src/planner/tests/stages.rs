@@ -1,3 +1,5 @@
+//! Which stages and images a target needs.
+
 use super::*;
 use crate::graph::{Base, Origin};
 
