@@ -45,7 +45,7 @@ fn only_changed_files_are_sent_and_the_kept_context_is_never_stale() {
         ("touch big; chmod 4750 a; chmod 700 d; ln a hard; mkfifo pipe", "0 of 5"),
         ("mv d moved; ln -s moved d; printf ten >a", "2 of 5"),
         ("rm d hard pipe d.x; mkdir d d.x; cp a hard; echo >d/e", "2 of 6"),
-        ("rconctl system df --verbose | grep source.local; rconctl builder prune --force", "6 of 6"),
+        ("rconctl system df --verbose | grep 'context h1:'; rconctl builder prune --force", "6 of 6"),
     ] {
         let output = sh(&cluster, &format!("cd app; {change}; rconctl build -t app -f ../Copy . 2>&1"));
         assert!(output.contains(&format!("sent {sent} files")), "{change}: {output}");
@@ -121,9 +121,9 @@ fn a_step_signs_with_a_forwarded_agent_or_key_and_cannot_change_the_agent() {
     sh(&cluster, "ssh-keygen -q -t ed25519 -N '' -C deploy-key -f key; cp key.pub $(command -v ssh-add) app");
     sh(&cluster, "cp -L --parents $(ldd app/ssh-add | grep -o '/[^ ]*') app");
     assert!(fail(&cluster, "SSH_AUTH_SOCK= rconctl build --ssh default app", 125).contains("SSH_AUTH_SOCK"));
-    assert!(fail(&cluster, "TMPDIR=$PWD rconctl build --ssh default=key.pub app", 1).contains("could not load the SSH key"));
+    assert!(fail(&cluster, "rconctl build --ssh default=key.pub app", 1).contains("could not load the SSH key"));
     for build in [
-        "TMPDIR=$PWD rconctl build --ssh default=key app",
+        "rconctl build --ssh default=key app",
         "ssh-agent -a $PWD/agent sh -c 'ssh-add -q key && rconctl build --no-cache --ssh default app'",
     ] {
         let output = sh(&cluster, &format!("{build} 2>&1"));

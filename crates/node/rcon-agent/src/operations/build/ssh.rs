@@ -9,6 +9,7 @@ use std::{
         unix::fs::{PermissionsExt, chown},
     },
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -27,6 +28,9 @@ use tokio::{
 };
 
 use super::{context::Session, file_error};
+
+/// The wait after a failed `accept`, as when the daemon is out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The agents that a client forwards, by id.
 #[derive(Clone, Default)]
@@ -122,7 +126,7 @@ async fn accept(listener: UnixListener, id: String, requests: mpsc::Sender<Reque
         tokio::select! {
             accepted = listener.accept(), if connections.len() < SSH_REQUESTS => match accepted {
                 Ok((connection, _)) => connections.push(serve(connection, &id, &requests)),
-                Err(_) => sleep(rcon_rpc::limits::ACCEPT_REST).await,
+                Err(_) => sleep(ACCEPT_BACKOFF).await,
             },
             Some(_) = connections.next() => {}
         }
