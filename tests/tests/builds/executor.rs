@@ -73,6 +73,17 @@ fn stages_run_side_by_side_and_the_first_failure_stops_the_others() {
     }
 }
 
+#[test]
+fn pull_takes_a_pinned_image_from_the_node() {
+    let Some(site) = Site::new() else { return };
+    let index =
+        site.sh("FROM BASE\nLABEL a=b", "rconctl build -t 127.0.0.1:1/own . >&2; rconctl save 127.0.0.1:1/own | tar -xO index.json");
+    let digest = serde_json::from_str::<Value>(&index).unwrap()["manifests"][0]["digest"].as_str().unwrap().to_owned();
+    let script = "rconctl build --pull . >&2 && echo built || echo failed";
+    assert_eq!(site.sh(&format!("FROM 127.0.0.1:1/own:latest@{digest}"), script), "built");
+    assert_eq!(site.sh("FROM 127.0.0.1:1/own", script), "failed");
+}
+
 /// The expected answers are those of Docker Engine 28.5.
 #[test]
 fn post_build_fails_with_dockers_codes_and_wording() {

@@ -66,7 +66,11 @@ async fn build(State(api): State<Api>, query: Query, request: Request) -> ApiRes
     let _ = timeout(limits::JSON_TIMEOUT, context.all(|chunk| ready(chunk.is_ok()))).await;
     let mut lines = Lines { is_quiet: query.flag("q"), ..Lines::default() };
     let ignored = query.get("cachefrom").filter(|list| !["[]", "null"].contains(list));
-    let ignored = ignored.map(|_| Ok(v1::BuildUpdate { update: Some(Update::Warning("--cache-from is ignored".to_owned())) }));
+    let ignored = ignored.map(|_| {
+        Ok(v1::BuildUpdate {
+            update: Some(Update::Warning("--cache-from is ignored; `docker buildx build --cache-from` imports a cache".to_owned())),
+        })
+    });
     Ok(json_lines(stream::iter(ignored).chain(started?).flat_map(move |update| stream::iter(lines.of(update)))))
 }
 

@@ -53,14 +53,16 @@ impl Bases<'_> {
 
     async fn find(&self, wanted: &ImageRef) -> Result<Arc<Image>, Failure> {
         let (store, platform) = (self.parts.engine.images(), images::platform(&wanted.platform)?);
-        if let Some(image) = store.resolve_for(&wanted.name, platform.as_ref()).ok().filter(|_| !self.head.pull) {
+        // A digest has no newer image, and may name a build that no registry has.
+        let asks_registry = self.head.pull && !wanted.name.contains('@');
+        if let Some(image) = store.resolve_for(&wanted.name, platform.as_ref()).ok().filter(|_| !asks_registry) {
             return Ok(image);
         }
         let mut updates = self.parts.images.pull(v1::PullImageRequest {
             image: wanted.name.clone(),
             platform: wanted.platform.clone(),
             credentials: self.head.credentials.get(registry_host(&wanted.name)).cloned(),
-            cluster_first: !self.head.pull,
+            cluster_first: !asks_registry,
         })?;
         // By id, as the name may move again.
         let mut id = wanted.name.clone();

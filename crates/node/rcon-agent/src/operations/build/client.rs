@@ -1,12 +1,24 @@
 //! The updates that a build sends to its client.
 
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
 use rcon_build::{
     BuildFailure,
     progress::{Heading, Progress},
 };
 use rcon_proto::v1::{self, build_update::Update};
-use tokio::sync::{Mutex, mpsc};
+use rcon_types::{Failure, FailureKind};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
+
+/// How long an update may wait for the client. A suspended one would keep a build slot, and stop every prune of the cache.
+const READ_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One item of a build's response.
 pub type Message = Result<v1::BuildUpdate, BuildFailure>;
@@ -17,11 +29,20 @@ pub struct Client {
     cancel: CancellationToken,
     /// Locked until its text is sent, so that no other step gets between a heading and its output.
     progress: Mutex<Progress>,
+    has_stalled: AtomicBool,
 }
 
 impl Client {
     pub fn new(sender: mpsc::Sender<Message>, cancel: CancellationToken) -> Self {
-        Self { sender, cancel, progress: Mutex::default() }
+        Self { sender, cancel, progress: Mutex::default(), has_stalled: AtomicBool::new(false) }
+    }
+
+    /// The failure of a build that was cancelled because its client did not read.
+    pub fn stalled(&self) -> Option<Failure> {
+        self.has_stalled.load(Ordering::Relaxed).then(|| {
+            let message = format!("the build was cancelled, as its output was not read for {} s", READ_TIMEOUT.as_secs());
+            Failure::new(FailureKind::DeadlineExceeded, message).hint("build again: finished steps are cached")
+        })
     }
 
     /// Shows the heading of an instruction, unless it has been shown.
@@ -50,6 +71,10 @@ impl Client {
             // A client that has gone cancels the build.
             _ = self.sender.send(Ok(v1::BuildUpdate { update: Some(update) })) => {}
             () = self.cancel.cancelled() => {}
+            () = sleep(READ_TIMEOUT) => {
+                self.has_stalled.store(true, Ordering::Relaxed);
+                self.cancel.cancel();
+            }
         }
     }
 
@@ -59,5 +84,20 @@ impl Client {
         if !text.is_empty() {
             self.send(Update::Output(text.into())).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_stops_reading_cancels_its_build() {
+        let ((sender, _unread), cancel) = (mpsc::channel(1), CancellationToken::new());
+        let client = Client::new(sender, cancel.clone());
+        client.warn(vec!["fits".to_owned()]).await;
+        assert!(!cancel.is_cancelled() && client.stalled().is_none());
+        client.warn(vec!["waits".to_owned()]).await;
+        assert!(cancel.is_cancelled() && client.stalled().is_some());
     }
 }

@@ -57,7 +57,7 @@ impl Run {
         }
         let (last, protection) = match outcome {
             Ok((done, protection)) => (Ok(v1::BuildUpdate { update: Some(Update::Done(done)) }), is_held.then_some(protection)),
-            Err(failure) => (Err(failure), None),
+            Err(failure) => (Err(client.stalled().map_or(failure, BuildFailure::from)), None),
         };
         if sender.send(last).await.is_ok() && protection.is_some() && timeout(HOLD_LIMIT, sender.closed()).await.is_err() {
             info!(build, "the client of a build has held its image for too long; it may be pruned now");
