@@ -48,36 +48,48 @@ fn dockers_clients_build_an_image_and_report_a_failed_step() {
 }
 
 #[test]
-#[ignore = "builds sixty Dockerfiles with BuildKit and with four clients of ours; `./dev test --all` runs it"]
-fn sixty_dockerfiles_give_buildkits_images_with_every_client() {
+#[ignore = "builds sixty Dockerfiles twice; `./dev test --all` runs it"]
+fn sixty_dockerfiles_give_buildkits_images() {
     let Some(cluster) = super::beside_bare_host() else { return };
     let engine = DockerEngine::start_with_networks(&cluster.lab, "h2").unwrap();
     let Some(buildkit) = super::buildkit(&cluster.lab, engine.as_ref()) else { return };
     let [rcon, buildkit] = [ImageBuilder::rcon(&cluster.lab, "h1").unwrap(), buildkit].map(|builder| builder.with_toolchains().unwrap());
+    let mut wrong = Vec::new();
+    for case in &cases().unwrap() {
+        let context = rcon.write_context(case).unwrap();
+        let [image, reference] = [&rcon, &buildkit].map(|builder| builder.build(&context, &case.flags).unwrap());
+        wrong.extend(complaint(&case.name, &image, &reference));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+#[ignore = "builds most of the sixty Dockerfiles with four clients; `./dev test --all` runs it"]
+fn dockers_clients_get_the_same_images_as_rconctl() {
+    let Some(host) = super::host(&[]) else { return };
+    let cluster = Cluster::hosts_with(vec![host]);
+    let rcon = ImageBuilder::rcon(&cluster.lab, "h1").and_then(ImageBuilder::with_toolchains).unwrap();
     let commands: Vec<String> = [Client::CurrentCli, Client::CurrentCompose, Client::Python].into_iter().filter_map(command).collect();
     let mut wrong = Vec::new();
-    let mut compare = |what: &str, image: &Outcome, reference: &Outcome| {
-        let differences = image.differences(reference);
-        if !differences.is_empty() {
-            println!("{what}:\n  {}", differences.join("\n  "));
-            wrong.push(what.to_owned());
-        }
-    };
-    for case in &cases().unwrap() {
+    for case in cases().unwrap().iter().filter(|case| !SESSION_FLAGS.iter().any(|flag| case.flags.contains(flag))) {
         let Case { name, flags, .. } = case;
         let context = rcon.write_context(case).unwrap();
-        let [image, reference] = [&rcon, &buildkit].map(|builder| builder.build(&context, flags).unwrap());
-        assert!(matches!(reference, Outcome::Built(_)), "{name}: {reference:?}");
-        compare(name, &image, &reference);
-        if SESSION_FLAGS.iter().any(|flag| flags.contains(flag)) {
-            continue;
-        }
+        let reference = rcon.build(&context, flags).unwrap();
         for (number, command) in commands.iter().enumerate() {
             let tag = format!("{name}:client{number}");
             let script = format!("DOCKER_HOST=unix://{DOCKER_SOCKET} {command} {tag} {flags}");
-            let other = rcon.shell(&context, &script).unwrap().success().and_then(|_| rcon.describe(&tag));
-            compare(&script, &other.map_or_else(|error| Outcome::Failed(error.to_string()), Outcome::Built), &image);
+            let image = rcon.shell(&context, &script).unwrap().success().and_then(|_| rcon.describe(&tag));
+            wrong.extend(complaint(&script, &image.map_or_else(|error| Outcome::Failed(error.to_string()), Outcome::Built), &reference));
         }
     }
-    assert!(wrong.is_empty(), "these differ: {wrong:#?}");
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// None if both builds have given the same image.
+fn complaint(what: &str, image: &Outcome, reference: &Outcome) -> Option<String> {
+    let lines = match reference {
+        Outcome::Built(_) => image.differences(reference),
+        Outcome::Failed(error) => vec![format!("the reference build failed: {error}")],
+    };
+    (!lines.is_empty()).then(|| format!("{what}:\n  {}", lines.join("\n  ")))
 }

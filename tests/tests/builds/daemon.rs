@@ -201,7 +201,8 @@ fn a_build_whose_client_or_daemon_is_killed_leaves_only_its_cache() {
 fn builds_keep_to_their_limits_and_reach_their_network() {
     let Some(host) = super::host(&["--build-context-limit=8m", "--build-cache-limit=10m"]) else { return };
     let site = Site::new(Cluster::hosts_with(vec![host]));
-    site.steps("COPY data /data");
+    // The large layer stays out of the image, whose steps do not count towards the limit.
+    site.steps(&format!("COPY data /data\nFROM {IMAGE}\nRUN --mount=from=0,target=/m true"));
     site.sh("head -c 9M /dev/zero > data").unwrap();
     let refusal = site.fail("");
     assert!(refusal.contains("larger than the limit of 8MiB") && refusal.contains("build_context_limit"), "{refusal}");
@@ -212,7 +213,8 @@ fn builds_keep_to_their_limits_and_reach_their_network() {
         site.build("");
     }
     eventually("the older layer is pruned", || {
-        let sizes: Vec<u64> = site.cache()?.iter().filter_map(|record| record["Size"].as_u64()).collect();
+        let sizes: Vec<u64> =
+            site.cache()?.iter().filter(|record| record["Shared"] == false).filter_map(|record| record["Size"].as_u64()).collect();
         ensure!(sizes == [6 << 20], "{sizes:?}");
         Ok(())
     });

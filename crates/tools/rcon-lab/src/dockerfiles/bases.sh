@@ -2,6 +2,13 @@
 # Makes the base images from the busybox in ./base, and starts servers on the host's loopback. `client` takes Docker's words.
 umask 022
 
+# Each image is exported and read, so the base has only the commands that cases use.
+find base/bin -type l -delete
+for name in awk cat chmod chown cp dirname echo env fallocate false find grep gzip id ln md5sum mkdir mkfifo mknod mv ping rm sh sha256sum \
+    sort stat touch tr true wc whoami; do
+    ln -s busybox "base/bin/$name"
+done
+
 # `look PATH…` records in the image what a step sees: its user, environment and working directory, and these trees.
 cat >base/bin/look <<'END'
 #!/bin/sh
@@ -24,12 +31,14 @@ echo file >base/opt/file
 echo old >base/opt/own/a.txt
 ln base/opt/file base/opt/twin
 install -m 4755 -o 7 -g 8 base/opt/file base/opt/shared/setuid
+cp base/opt/file base/opt/own/capable
+setcap cap_net_bind_service=ep base/opt/own/capable
 ln -s own base/opt/relative
 ln -s /opt/shared base/opt/absolute
 ln -s file base/opt/to-file
 ln -s /nowhere/yet base/opt/dangling
 
-tar -cf base.tar --numeric-owner -C base .
+tar -cf base.tar --numeric-owner --xattrs -C base .
 client import base.tar base
 client import -c 'ENV A=inherited PATH=/bin' -c 'WORKDIR /opt/own' -c 'CMD ["inherited"]' -c 'ENTRYPOINT ["/bin/env"]' \
     -c 'LABEL k=inherited' -c 'EXPOSE 81' -c 'VOLUME /opt/shared' base.tar configured

@@ -1,9 +1,11 @@
 //! Builds cases with rcon or with BuildKit, and reads the results.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -52,6 +54,8 @@ pub struct ImageBuilder<'a> {
     builder: String,
     /// Serves Docker's API.
     socket: PathBuf,
+    /// By image id, since the last prune.
+    described: Mutex<BTreeMap<String, Description>>,
 }
 
 impl<'a> ImageBuilder<'a> {
@@ -59,7 +63,8 @@ impl<'a> ImageBuilder<'a> {
     pub fn rcon(lab: &'a Lab, host: &'a str) -> Result<Self, LabError> {
         let socket = lab.status()?.hosts.into_iter().find(|status| status.name == host).and_then(|status| status.socket);
         let socket = socket.ok_or_else(|| LabError::Invalid(format!("host `{host}` is not running")))?.with_file_name("docker.sock");
-        Self { lab, host, client: "rconctl".to_owned(), builder: "rconctl builder".to_owned(), socket }.with_bases()
+        Self { lab, host, client: "rconctl".to_owned(), builder: "rconctl builder".to_owned(), socket, described: Mutex::default() }
+            .with_bases()
     }
 
     /// The BuildKit of an Engine on a host; none unless `./dev` has fetched Buildx and the current Engine.
@@ -71,7 +76,9 @@ impl<'a> ImageBuilder<'a> {
         }
         // Called directly: through `docker`, the search for plugins would cost more than a small build.
         let builder = format!("DOCKER_HOST=unix://{} BUILDX_GIT_INFO=0 {}", engine.socket().display(), buildx.display());
-        Self { lab, host, client: engine.client().to_owned(), builder, socket: engine.socket().to_owned() }.with_bases().map(Some)
+        Self { lab, host, client: engine.client().to_owned(), builder, socket: engine.socket().to_owned(), described: Mutex::default() }
+            .with_bases()
+            .map(Some)
     }
 
     /// Adds the images that the written cases need besides.
@@ -97,7 +104,11 @@ impl<'a> ImageBuilder<'a> {
     pub fn build(&self, context: &Path, flags: &str) -> Result<Outcome, LabError> {
         let finished = self.run_build(context, flags)?;
         if finished.status.code() != Some(1) {
-            return self.describe(&finished.success()?).map(Outcome::Built);
+            let id = finished.success()?;
+            let known = self.described().get(&id).cloned();
+            let description = known.map_or_else(|| self.describe(&id), Ok)?;
+            self.described().insert(id, description.clone());
+            return Ok(Outcome::Built(description));
         }
         // The loss of the daemon is no verdict on the Dockerfile.
         self.get("/_ping")?;
@@ -112,6 +123,7 @@ impl<'a> ImageBuilder<'a> {
 
     /// Removes the build cache, and the images without a tag.
     pub fn prune(&self) -> Result<(), LabError> {
+        self.described().clear();
         let script = format!("{} image prune --force; {} prune --all --force", self.client, self.builder);
         self.shell(&self.directory(), &script)?.success().map(drop)
     }
@@ -145,6 +157,10 @@ impl<'a> ImageBuilder<'a> {
     fn set_up(self, script: &str) -> Result<Self, LabError> {
         self.shell(&self.directory(), &format!("client() {{ {} \"$@\"; }}\n{script}", self.client))?.success()?;
         Ok(self)
+    }
+
+    fn described(&self) -> MutexGuard<'_, BTreeMap<String, Description>> {
+        self.described.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn directory(&self) -> PathBuf {
