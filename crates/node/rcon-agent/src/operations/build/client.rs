@@ -29,18 +29,19 @@ pub struct Client {
     cancel: CancellationToken,
     /// Locked until its text is sent, so that no other step gets between a heading and its output.
     progress: Mutex<Progress>,
+    read_timeout: Duration,
     has_stalled: AtomicBool,
 }
 
 impl Client {
     pub fn new(sender: mpsc::Sender<Message>, cancel: CancellationToken) -> Self {
-        Self { sender, cancel, progress: Mutex::default(), has_stalled: AtomicBool::new(false) }
+        Self { sender, cancel, progress: Mutex::default(), read_timeout: READ_TIMEOUT, has_stalled: AtomicBool::new(false) }
     }
 
     /// The failure of a build that was cancelled because its client did not read.
     pub fn stalled(&self) -> Option<Failure> {
         self.has_stalled.load(Ordering::Relaxed).then(|| {
-            let message = format!("the build was cancelled, as its output was not read for {} s", READ_TIMEOUT.as_secs());
+            let message = format!("the build was cancelled, as its output was not read for {} s", self.read_timeout.as_secs());
             Failure::new(FailureKind::DeadlineExceeded, message).hint("build again: finished steps are cached")
         })
     }
@@ -71,7 +72,7 @@ impl Client {
             // A client that has gone cancels the build.
             _ = self.sender.send(Ok(v1::BuildUpdate { update: Some(update) })) => {}
             () = self.cancel.cancelled() => {}
-            () = sleep(READ_TIMEOUT) => {
+            () = sleep(self.read_timeout) => {
                 self.has_stalled.store(true, Ordering::Relaxed);
                 self.cancel.cancel();
             }
@@ -91,10 +92,10 @@ impl Client {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_client_that_stops_reading_cancels_its_build() {
         let ((sender, _unread), cancel) = (mpsc::channel(1), CancellationToken::new());
-        let client = Client::new(sender, cancel.clone());
+        let client = Client { read_timeout: Duration::from_millis(1), ..Client::new(sender, cancel.clone()) };
         client.warn(vec!["fits".to_owned()]).await;
         assert!(!cancel.is_cancelled() && client.stalled().is_none());
         client.warn(vec!["waits".to_owned()]).await;
