@@ -90,6 +90,20 @@ fn additional_contexts_come_from_flags_and_compose_and_an_excluded_file_is_named
 }
 
 #[test]
+fn a_deploy_builds_a_base_first_and_a_service_context_is_the_image_that_the_service_has() {
+    let compose = r#"services:
+  a: {image: localhost/a, build: {context: empty, dockerfile_inline: "FROM localhost/z"}, deploy: {replicas: 0}}
+  b: {build: {context: empty, dockerfile_inline: "FROM z", additional_contexts: {z: "service:z"}}, deploy: {replicas: 0}}
+  z: {image: localhost/z, build: {context: empty, dockerfile_inline: "FROM busybox\nLABEL v=new"}, deploy: {replicas: 0}}"#;
+    let Some(cluster) = start(&[("compose.yaml", compose), ("empty/.dockerignore", "")]) else { return };
+    cluster.init();
+    for (flags, image) in [("--build", "localhost/a"), ("--resolve-image changed", "shop_b")] {
+        sh(&cluster, &format!("rconctl tag busybox localhost/z; rconctl stack deploy {flags} -c compose.yaml shop"));
+        assert_eq!(sh(&cluster, &format!("rconctl image inspect -f '{{{{.Config.Labels.v}}}}' {image}")), "new");
+    }
+}
+
+#[test]
 fn a_secret_in_the_context_gets_a_warning_and_leaves_the_node_once_it_is_ignored() {
     let Some(cluster) = start(&[("app/Dockerfile", "FROM busybox"), ("app/token", "hunter2")]) else { return };
     let build = "rconctl build --secret id=a,src=app/token app 2>&1; find $(rconctl info --format '{{.DockerRootDir}}')/build -name token";

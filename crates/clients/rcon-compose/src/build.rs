@@ -27,8 +27,8 @@ pub struct Build {
     pub dockerfile: Dockerfile,
     /// The additional contexts that are directories, by name; absolute.
     pub directories: BTreeMap<String, PathBuf>,
-    /// The additional contexts that other builds of the stack make, with the names of their images.
-    pub built_contexts: BTreeMap<String, String>,
+    /// The additional contexts that are services, with the names of their images.
+    pub service_contexts: BTreeMap<String, String>,
     /// By id, the socket of an SSH agent or a private key; `None` for the user's agent.
     pub ssh: BTreeMap<String, Option<PathBuf>>,
     /// Without the Dockerfile, the secrets and the logins.
@@ -60,6 +60,22 @@ pub fn is_remote_context(source: &str) -> bool {
     source.contains("://") || source.starts_with("git@")
 }
 
+/// The indices of `count` builds in their order, except that each follows those that it `needs`, unless they form a cycle.
+pub fn build_order(count: usize, needs: impl Fn(usize, usize) -> bool) -> Vec<usize> {
+    let (mut ordered, mut path, mut is_visited) = (Vec::new(), Vec::new(), vec![false; count]);
+    // Depth first: a build is added when none that it needs is left.
+    while ordered.len() < count {
+        match (0..count).find(|&index| !is_visited[index] && path.last().is_none_or(|&last| needs(last, index))) {
+            Some(index) => {
+                is_visited[index] = true;
+                path.push(index);
+            }
+            None => ordered.extend(path.pop()),
+        }
+    }
+    ordered
+}
+
 impl Build {
     /// Whether both read the same directories and SSH keys.
     #[must_use]
@@ -73,7 +89,7 @@ impl Build {
     }
 
     fn needs(&self, other: &Self) -> bool {
-        self.built_contexts.values().any(|image| *image == other.image)
+        self.service_contexts.values().any(|image| *image == other.image)
     }
 
     /// The settings of the build with its secrets, each of at most `secret_limit_bytes`. The caller adds the Dockerfile and the logins.
@@ -101,18 +117,7 @@ impl Stack {
         let mut services: Vec<_> = self.services.iter().collect();
         services.sort_by_key(|service| service.level);
         let builds: Vec<&Build> = services.into_iter().filter_map(|service| service.build.as_ref()).collect();
-        let (mut ordered, mut path, mut is_visited) = (Vec::new(), Vec::<&Build>::new(), vec![false; builds.len()]);
-        // Depth first: a build is added when none that it needs is left.
-        while ordered.len() < builds.len() {
-            match (0..builds.len()).find(|&index| !is_visited[index] && path.last().is_none_or(|last| last.needs(builds[index]))) {
-                Some(index) => {
-                    is_visited[index] = true;
-                    path.push(builds[index]);
-                }
-                None => ordered.extend(path.pop()),
-            }
-        }
-        ordered
+        build_order(builds.len(), |a, b| builds[a].needs(builds[b])).into_iter().map(|index| builds[index]).collect()
     }
 
     /// Refuses builds that need each other's images.

@@ -22,7 +22,7 @@ mod yaml;
 
 use std::{io, path::Path};
 
-pub use build::{Build, Building, Dockerfile, is_remote_context};
+pub use build::{Build, Building, Dockerfile, build_order, is_remote_context};
 pub use load::{Options, Project, load};
 pub use plan::{Cluster, Plan, SecretStep, ServiceStep};
 pub use problem::{Diagnostics, Position, Problem};

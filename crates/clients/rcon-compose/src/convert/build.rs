@@ -56,7 +56,7 @@ impl<'a> Converter<'a> {
             dockerfile: dockerfile(build, &context),
             context,
             directories: BTreeMap::new(),
-            built_contexts: BTreeMap::new(),
+            service_contexts: BTreeMap::new(),
             ssh: self.ssh(build.get("ssh")),
             head,
             secrets,
@@ -74,9 +74,8 @@ impl<'a> Converter<'a> {
                 if service.peek("build").is_none() {
                     field.error(format!("there is no service `{key}` with `build`"), "enable its profile, or write docker-image://IMAGE");
                 }
-                let built = self.built_image(key, service);
-                build.built_contexts.extend(built.clone().map(|image| (name.to_owned(), image)));
-                let image = built.unwrap_or_else(|| service.get("image").string());
+                let image = self.built_image(key, service).unwrap_or_else(|| service.get("image").string());
+                build.service_contexts.insert(name.to_owned(), image.clone());
                 build.head.contexts.insert(name.to_owned(), format!("docker-image://{image}"));
             } else if is_remote_context(source) {
                 build.head.contexts.insert(name.to_owned(), source.to_owned());

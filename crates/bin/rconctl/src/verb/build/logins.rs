@@ -25,11 +25,15 @@ pub async fn for_build(head: &v1::BuildHead) -> Result<BTreeMap<String, v1::Regi
     Ok(logins)
 }
 
-/// None for a malformed Dockerfile, which the daemon refuses.
 fn named_registries(dockerfile: &[u8], head: &v1::BuildHead) -> BTreeSet<String> {
+    named_images(dockerfile, head).iter().map(|image| registry_host(image).to_owned()).collect()
+}
+
+/// The images that a build reads. None for a malformed Dockerfile, which the daemon refuses.
+pub fn named_images(dockerfile: &[u8], head: &v1::BuildHead) -> BTreeSet<String> {
     let planned = || Planner::new(&syntax::decode(dockerfile).ok()?, head, ANY_PLATFORM).ok()?.plan().ok();
     let Some(Planned::Needs(images)) = planned() else { return BTreeSet::new() };
-    images.iter().map(|needed| registry_host(&needed.image.name).to_owned()).collect()
+    images.iter().map(|needed| needed.image.name.clone()).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ pub mod context;
 mod directory;
 mod fingerprint;
 pub mod inputs;
-mod logins;
+pub mod logins;
 mod prune;
 mod secret;
 mod ssh;

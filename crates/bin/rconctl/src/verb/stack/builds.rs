@@ -1,10 +1,10 @@
 //! The image builds of a deploy. They are checked first, run before the first write, and their results pin the services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use rcon_build::limits::SECRET_BYTES;
-use rcon_compose::{Build, Building, Diagnostics, Stack};
+use rcon_compose::{Build, Building, Diagnostics, Stack, build_order};
 use rcon_proto::v1;
 use rcon_types::registry::ImageParts;
 
@@ -18,6 +18,7 @@ use crate::{
             client::{self, Built},
             context::Context,
             inputs::Inputs,
+            logins::named_images,
         },
         service::image::{Image, with_default_tag},
     },
@@ -48,8 +49,8 @@ struct Job {
     /// The first of its tags.
     image: String,
     head: v1::BuildHead,
-    /// The additional contexts that earlier builds make, with the names of their images.
-    built_contexts: BTreeMap<String, String>,
+    /// The additional contexts that are services, with the names of their images.
+    service_contexts: BTreeMap<String, String>,
     /// Taken when the build runs.
     inputs: Option<Inputs>,
     built: Option<Built>,
@@ -75,7 +76,7 @@ impl Builds {
                     Job {
                         image: build.image.clone(),
                         head,
-                        built_contexts: build.built_contexts.clone(),
+                        service_contexts: build.service_contexts.clone(),
                         inputs: Some(inputs),
                         built: None,
                     },
@@ -87,7 +88,7 @@ impl Builds {
                 }
             }
         }
-        Self(prepared.into_iter().map(|(_, job)| job).collect())
+        Self(bases_first(prepared, diagnostics))
     }
 
     /// Whether nothing is built.
@@ -98,6 +99,25 @@ impl Builds {
     /// Whether one of the builds makes the image of that name. It is then not looked up, also for a service without `build`.
     pub fn makes(&self, image: &str) -> bool {
         self.0.iter().any(|job| job.makes(image))
+    }
+
+    /// Whether the image of that name is the `service:` context of a build.
+    pub fn is_context(&self, image: &str) -> bool {
+        self.0.iter().any(|job| job.service_contexts.values().any(|context| context == image))
+    }
+
+    /// Gives the contexts of services that are not built the images that those services get. The building node's tag may be older.
+    pub fn pin_contexts(&mut self, images: &[Image]) {
+        for job in &mut self.0 {
+            for (name, image) in &job.service_contexts {
+                let wanted = ImageParts::of(image);
+                if let Some(found) =
+                    images.iter().find(|found| wanted.digest.is_none() && ImageParts::of(&found.reference).has_tag_of(&wanted))
+                {
+                    job.head.contexts.insert(name.clone(), format!("docker-image://{}", found.reference));
+                }
+            }
+        }
     }
 
     /// The built image of that name, pinned to its digest.
@@ -123,7 +143,7 @@ impl Builds {
             let job = &self.0[index];
             let mut head = v1::BuildHead { hold_image: true, ..job.head.clone() };
             // By digest: the tag may be another image at a registry.
-            let pinned = job.built_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
+            let pinned = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
             head.contexts.extend(pinned.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
             line(format_args!("Building image {}", job.image))?;
             let done = Box::pin(client::build(&builder, head, inputs, is_quiet)).await;
@@ -135,10 +155,40 @@ impl Builds {
 }
 
 impl Job {
+    fn needed_images(&self) -> BTreeSet<String> {
+        let mut head = self.head.clone();
+        if let Some(inputs) = &self.inputs {
+            inputs.announce(&mut head);
+        }
+        let mut images = named_images(head.dockerfile_text.as_deref().unwrap_or_default(), &head);
+        images.extend(self.service_contexts.values().cloned());
+        images
+    }
+
     fn makes(&self, image: &str) -> bool {
         let wanted = ImageParts::of(image);
         wanted.digest.is_none() && self.head.tags.iter().any(|tag| ImageParts::of(tag).has_tag_of(&wanted))
     }
+}
+
+/// Moves each build before those whose Dockerfiles name its image. With a cycle, the order stays as it is.
+fn bases_first(jobs: Vec<(&Build, Job)>, diagnostics: &mut Diagnostics) -> Vec<Job> {
+    let needed: Vec<_> = jobs.iter().map(|(_, job)| job.needed_images()).collect();
+    let needs = |a: usize, b: usize| needed[a].iter().any(|image| jobs[b].1.makes(image));
+    let too_early = |order: &[usize]| -> Vec<(usize, usize)> {
+        let pairs = order.iter().enumerate().flat_map(|(position, &a)| order[position + 1..].iter().map(move |&b| (a, b)));
+        pairs.filter(|&(a, b)| needs(a, b)).collect()
+    };
+    let mut order = build_order(jobs.len(), needs);
+    if !too_early(&order).is_empty() {
+        order.sort_unstable();
+    }
+    for (a, b) in too_early(&order) {
+        let message = format!("it uses the previous version of `{}`, as some builds need each other's images", jobs[b].1.image);
+        diagnostics.warnings.insert(jobs[a].0.position.problem(message, "remove the cycle from the Dockerfiles"));
+    }
+    let mut jobs: Vec<_> = jobs.into_iter().map(|(_, job)| Some(job)).collect();
+    order.into_iter().filter_map(|index| jobs[index].take()).collect()
 }
 
 /// Reads the Dockerfile into `head`.

@@ -75,7 +75,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     // Builds take minutes: what the cluster refuses is found before them, and the plan that counts is made after them.
     if !builds.is_empty() && !args.dry_run {
         let trial = Planner { agent, args: &args, builds: &builds, is_trial: true };
-        Box::pin(trial.plan(&mut convert(&mut Diagnostics::default()), secrets.clone())).await?;
+        let (_, contexts) = Box::pin(trial.plan(&mut convert(&mut Diagnostics::default()), secrets.clone())).await?;
+        builds.pin_contexts(&contexts);
         Box::pin(builds.run(agent, &args.builds, args.quiet)).await?;
     }
     let planner = Planner { agent, args: &args, builds: &builds, is_trial: false };
@@ -131,7 +132,7 @@ struct Planner<'a> {
     agent: &'a Agent,
     args: &'a Args,
     builds: &'a Builds,
-    /// Only errors are of interest: no registry is asked, and no warning printed.
+    /// Only errors are of interest: no warning is printed, and no image looked up but the contexts of builds.
     is_trial: bool,
 }
 
@@ -143,13 +144,12 @@ impl Planner<'_> {
         let cluster = Box::pin(observe(agent, &self.args.stack)).await?;
         let mut plan = Plan::new(stack, &cluster, self.args.prune, &mut diagnostics);
         Box::pin(plan_secrets(agent, stack, secrets, &mut plan, &mut diagnostics)).await?;
-        let (built, pulled): (Vec<&mut Service>, Vec<_>) =
+        let (built, mut pulled): (Vec<&mut Service>, Vec<_>) =
             stack.services.iter_mut().partition(|service| self.builds.makes(service.image()));
         let mut images: Vec<Image> = built.iter().filter_map(|service| self.builds.result(service.image())).collect();
         built.into_iter().for_each(|service| pin_built(service, self.builds, &cluster));
-        if !self.is_trial {
-            images.extend(Box::pin(self.args.images.pin(agent, pulled, &cluster, &mut diagnostics)).await?);
-        }
+        pulled.retain(|service| !self.is_trial || self.builds.is_context(service.image()));
+        images.extend(Box::pin(self.args.images.pin(agent, pulled, &cluster, &mut diagnostics)).await?);
         self.report(&mut diagnostics)?;
 
         let answers = client::validate(agent, plan.validation(stack)).await?.into_iter().skip(plan.port_releases.len());
