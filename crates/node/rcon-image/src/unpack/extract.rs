@@ -61,7 +61,8 @@ pub(super) fn extract(
     let mut archive = Archive::new(source, limits);
     archive.may_be_empty = matches!(purpose, Purpose::Copy { .. });
     let reach = if purpose.merges() { Reach::Inhabited } else { Reach::Fresh };
-    let tree = Tree::new(root, reach).map_err(|error| UnpackError::write("open", b"/", error.into()))?;
+    let mut tree = Tree::new(root, reach).map_err(|error| UnpackError::write("open", b"/", error.into()))?;
+    tree.parents_inherit_setgid = !matches!(purpose, Purpose::Add { .. });
     let mut extractor = Extractor {
         purpose,
         tree,
@@ -289,7 +290,11 @@ impl Extractor<'_> {
         }
         self.tree.clear(place.parent, place.name).map_err(failed)?;
         let parent = self.tree.directory(place.parent).map_err(failed)?;
-        linkat(&from_parent, from.name, parent, place.name, AtFlags::empty()).map_err(failed)
+        linkat(&from_parent, from.name, parent, place.name, AtFlags::empty()).map_err(failed)?;
+        if matches!(self.purpose, Purpose::Add { .. }) {
+            apply_link_header(parent, place.name, entry).map_err(failed)?;
+        }
+        Ok(())
     }
 
     fn has(&self, place: Split<'_>) -> Result<bool, Errno> {
@@ -413,6 +418,20 @@ impl Extractor<'_> {
         }
         Ok(())
     }
+}
+
+/// With Docker's `ADD`, the owner and the mode of a hard link's entry replace those of the file. Nothing else writes to that tree, so the
+/// name cannot become a symbolic link between the calls.
+fn apply_link_header(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), Errno> {
+    let stat = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    // A needless change of owner would clear the file's capabilities.
+    if (stat.st_uid, stat.st_gid) != (entry.uid, entry.gid) {
+        set_owner_and_time(parent, name, entry)?;
+    }
+    if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink {
+        return Ok(());
+    }
+    chmodat(parent, name, Mode::from_raw_mode(entry.mode), AtFlags::empty())
 }
 
 fn has_default_acl(entry: &Entry) -> bool {

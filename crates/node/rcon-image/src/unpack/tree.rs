@@ -28,6 +28,8 @@ pub(super) enum Reach {
 
 /// The root of what is unpacked.
 pub(super) struct Tree {
+    /// Whether a directory that is made only as a parent keeps the set-group-id bit of its own parent.
+    pub(super) parents_inherit_setgid: bool,
     root: OwnedFd,
     reach: Reach,
     /// The parent that was last asked for: archives list a directory's files together.
@@ -42,7 +44,7 @@ const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::
 impl Tree {
     pub(super) fn new(root: OwnedFd, reach: Reach) -> Result<Self> {
         let inode = rustix::fs::fstat(&root)?.st_ino;
-        Ok(Self { root, reach, recent: None, depths: HashMap::from([(inode, 0)]) })
+        Ok(Self { parents_inherit_setgid: true, root, reach, recent: None, depths: HashMap::from([(inode, 0)]) })
     }
 
     pub(super) fn root(&self) -> BorrowedFd<'_> {
@@ -135,7 +137,11 @@ impl Tree {
         // At most DEPTH levels: paths are clean.
         let parent = self.open_or_make(parts.parent)?;
         self.make_at(&parent, parts.name)?;
-        openat(&parent, parts.name, DIRECTORY, Mode::empty())
+        let made = openat(&parent, parts.name, DIRECTORY, Mode::empty())?;
+        if !self.parents_inherit_setgid {
+            rustix::fs::fchmod(&made, Mode::from_raw_mode(0o755))?;
+        }
+        Ok(made)
     }
 
     fn make_at(&mut self, parent: &OwnedFd, name: &[u8]) -> Result<()> {
