@@ -9,7 +9,7 @@ const SERVER: &str = "http://127.0.0.1:8000";
 const GIT: &str = "git() { command git -c user.name=Test -c user.email=test@example.invalid -c protocol.file.allow=always \"$@\"; }";
 const FILES: &str = "mkdir context www; echo sesame >token; cd www; ln -s . private; ln -s . old
     openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 -keyout ../server.key -out ../server.crt
-    echo first >page; touch -d @86400 page; tar -czf page.tgz page; head -c 2M /dev/zero >large
+    echo first >page; touch -d @86400 page; tar -czf page.tgz page; head -c 2M /dev/urandom >large
     git init -qb main library.git; (cd library.git; echo library >name; git add .; git commit -qm 1)
     git init -qb main app.git; cd app.git; mkdir docs; echo guide >docs/guide; chmod +x docs/guide; ln -s docs link
     for n in 0 1; do echo $n >version; git add .; git commit -qm $n; done; git tag -am 1 v1
