@@ -202,7 +202,7 @@ fn builds_keep_to_their_limits_and_reach_their_network() {
     let Some(host) = super::host(&["--build-context-limit=8m", "--build-cache-limit=10m"]) else { return };
     let site = Site::new(Cluster::hosts_with(vec![host]));
     // The large layer stays out of the image, whose steps do not count towards the limit.
-    site.steps(&format!("COPY data /data\nFROM {IMAGE}\nRUN --mount=from=0,target=/m true"));
+    site.write("Dockerfile", &format!("FROM {IMAGE} AS large\nCOPY data /data\nFROM {IMAGE}\nRUN --mount=from=large,target=/m true"));
     site.sh("head -c 9M /dev/zero > data").unwrap();
     let refusal = site.fail("");
     assert!(refusal.contains("larger than the limit of 8MiB") && refusal.contains("build_context_limit"), "{refusal}");
