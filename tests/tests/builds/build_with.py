@@ -37,8 +37,5 @@ else:
     build = {"context": ".", "args": arguments, "labels": labels, "extra_hosts": given.add_host}
     if given.target:
         build["target"] = given.target
-    service = {"image": given.image, "build": build}
-    if given.platform:
-        service["platform"] = given.platform
-    project = json.dumps({"version": "3.9", "services": {"app": service}})
+    project = json.dumps({"version": "3.9", "services": {"app": {"image": given.image, "build": build}}})
     subprocess.run([given.client, "-p", "test", "-f", "-", "build"], input=project, text=True, check=True)

@@ -69,13 +69,17 @@ fn dockers_clients_get_the_same_images_as_rconctl() {
     let Some(host) = super::host(&[]) else { return };
     let cluster = Cluster::hosts_with(vec![host]);
     let rcon = ImageBuilder::rcon(&cluster.lab, "h1").and_then(ImageBuilder::with_toolchains).unwrap();
-    let commands: Vec<String> = [Client::CurrentCli, Client::CurrentCompose, Client::Python].into_iter().filter_map(command).collect();
+    let commands = [Client::CurrentCli, Client::CurrentCompose, Client::Python].map(|client| Some((client, command(client)?)));
     let mut wrong = Vec::new();
     for case in cases().unwrap().iter().filter(|case| !SESSION_FLAGS.iter().any(|flag| case.flags.contains(flag))) {
         let Case { name, flags, .. } = case;
         let context = rcon.write_context(case).unwrap();
         let reference = rcon.build(&context, flags).unwrap();
-        for (number, command) in commands.iter().enumerate() {
+        for (number, (client, command)) in commands.iter().flatten().enumerate() {
+            // Without Buildx, Compose sends no platform.
+            if matches!(client, Client::CurrentCompose) && flags.contains("--platform") {
+                continue;
+            }
             let tag = format!("{name}:client{number}");
             let script = format!("DOCKER_HOST=unix://{DOCKER_SOCKET} {command} {tag} {flags}");
             let image = rcon.shell(&context, &script).unwrap().success().and_then(|_| rcon.describe(&tag));
