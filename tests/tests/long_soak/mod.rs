@@ -7,9 +7,7 @@ mod compaction;
 mod usage;
 mod workload;
 
-use std::{
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use rand::{SeedableRng, prelude::*, rngs::StdRng};
