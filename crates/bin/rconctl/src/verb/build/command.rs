@@ -14,9 +14,9 @@ use rcon_compose::{Dockerfile, is_remote_context};
 use rcon_proto::v1;
 use rcon_types::{ByteSize, text::read_bytes};
 
-use super::{buildx::BuildxFlags, client, context::Context, inputs::Inputs, secret, ssh};
+use super::{buildx::BuildxFlags, client, context::Context, inputs::Inputs, secret, ssh, tags};
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
     output::{line, warnings},
     reference::parse_pairs,
     report::{Outcome, Report, invalid, local},
@@ -130,8 +130,10 @@ pub async fn run(args: Args, builder: &Agent, connected: &Agent) -> Outcome {
     let (mut head, context) = args.prepare().map_err(Report::of_run)?;
     let inputs = args.inputs(context, &mut head).map_err(Report::of_run)?;
     let is_quiet = args.quiet || matches!(args.progress.as_deref(), Some("quiet" | "none"));
+    let bases = inputs.base_images(&head);
     let done = Box::pin(client::build(builder, head, inputs, is_quiet)).await?.done;
-    warnings(&hidden_tags(connected, &done).await);
+    warnings(&tags::differing_bases(connected, builder, &bases, &done.platform).await);
+    warnings(&tags::hidden_results(connected, &done).await);
     if let Some(path) = &args.iidfile {
         fs::write(path, &done.id).map_err(|error| local(format!("could not write the image's id to `{}`", path.display()), &error))?;
     }
@@ -143,19 +145,6 @@ pub async fn run(args: Args, builder: &Agent, connected: &Agent) -> Outcome {
         line(format_args!("Successfully tagged {reference}"))?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// After a build on another node: a service's tag is looked up on the connected node first, where it may be an earlier image.
-async fn hidden_tags(connected: &Agent, done: &v1::BuildDone) -> Vec<String> {
-    let mut hidden = Vec::new();
-    for tag in &done.references {
-        let found = answer(connected.images().inspect(v1::ImageReference { image: tag.clone(), ..Default::default() })).await;
-        if found.ok().and_then(|detail| detail.image).is_some_and(|image| image.id != done.id) {
-            let pinned = format!("{tag}@{}", done.digest);
-            hidden.push(format!("`{tag}` is another image on this manager, and a service would get that one; give services `{pinned}`"));
-        }
-    }
-    hidden
 }
 
 impl Args {

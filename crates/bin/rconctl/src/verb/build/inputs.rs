@@ -62,6 +62,13 @@ impl Inputs {
         head.ssh_ids = self.ssh.keys().cloned().collect();
     }
 
+    /// The images that a build of these inputs reads. None if the Dockerfile is inside an archive.
+    pub fn base_images(&self, head: &v1::BuildHead) -> BTreeSet<String> {
+        let mut head = head.clone();
+        self.announce(&mut head);
+        super::logins::named_images(head.dockerfile_text.as_deref().unwrap_or_default(), &head)
+    }
+
     /// Sends the contexts in the order in which they were announced. Blocks.
     pub fn send(self, upload: &mut Upload, is_session: bool) -> io::Result<()> {
         match self.main {

@@ -11,6 +11,7 @@ pub mod logins;
 mod prune;
 mod secret;
 mod ssh;
+pub mod tags;
 mod upload;
 
 use clap::Subcommand;

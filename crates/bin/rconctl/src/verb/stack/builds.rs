@@ -11,14 +11,14 @@ use rcon_types::registry::ImageParts;
 use super::files::ThisMachine;
 use crate::{
     connect::Agent,
-    output::line,
+    output::{line, warnings},
     report::Report,
     verb::{
         build::{
             client::{self, Built},
             context::Context,
             inputs::Inputs,
-            logins::named_images,
+            tags::differing_bases,
         },
         service::image::{Image, with_default_tag},
     },
@@ -146,9 +146,12 @@ impl Builds {
             let pinned = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
             head.contexts.extend(pinned.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
             line(format_args!("Building image {}", job.image))?;
+            let bases = inputs.base_images(&head).into_iter().filter(|image| !self.makes(image)).collect();
             let done = Box::pin(client::build(&builder, head, inputs, is_quiet)).await;
             let what = format!("could not build image `{}`; the stack was not changed", job.image);
-            self.0[index].built = Some(done.map_err(|report| report.failure().clone().during(what))?);
+            let built = done.map_err(|report| report.failure().clone().during(what))?;
+            warnings(&differing_bases(agent, &builder, &bases, &built.done.platform).await);
+            self.0[index].built = Some(built);
         }
         Ok(())
     }
@@ -156,11 +159,7 @@ impl Builds {
 
 impl Job {
     fn needed_images(&self) -> BTreeSet<String> {
-        let mut head = self.head.clone();
-        if let Some(inputs) = &self.inputs {
-            inputs.announce(&mut head);
-        }
-        let mut images = named_images(head.dockerfile_text.as_deref().unwrap_or_default(), &head);
+        let mut images = self.inputs.as_ref().map(|inputs| inputs.base_images(&self.head)).unwrap_or_default();
         images.extend(self.service_contexts.values().cloned());
         images
     }
