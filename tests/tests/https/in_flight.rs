@@ -154,6 +154,9 @@ fn an_update_stops_a_task_between_requests_or_warns_and_does_not_wait_long_for_a
     for round in 0..10 {
         exchange(&mut busy[round % 2], Duration::from_millis(300));
     }
+    // The kernel cannot order a request and a response within one tick of its clock.
+    #[allow(clippy::disallowed_methods, reason = "it is the time that the server takes for the last request")]
+    sleep(Duration::from_millis(50));
     for (_, served) in &mut busy {
         served.write_all(b">").unwrap();
     }
