@@ -5,6 +5,8 @@
 # The tarball holds the same files but for /etc, from the root of the file system: `tar -C / --no-same-owner -xzf rcon-….tar.gz` installs it.
 #
 # `rconctl swarm provision` runs this on hosts that may lack binutils (RCON_STRIP=true) and dpkg. It carries a copy of each file that is read here.
+#
+# For programs of another architecture, RCON_ARCH is Debian's name of it, RCON_MACHINE that of `uname -m`, and RCON_EMULATOR runs them.
 set -eu
 programs=$(readlink -f "$1") version=$2 to=$3 only=${4:-}
 here=$(dirname "$(readlink -f "$0")")
@@ -36,17 +38,22 @@ put 644 "$here/../LICENSE" usr/share/doc/rcon/copyright
 put 644 "$here/needrestart.conf" usr/share/rcon/needrestart.conf
 echo "$version" >"$root/usr/share/rcon/version"
 
+run() { # PROGRAM ARGUMENT…
+    program=$programs/$1
+    shift
+    ${RCON_EMULATOR:-} "$program" "$@"
+}
 completion() { # SHELL TO
     mkdir -p "$root/${2%/*}"
-    "$programs/rconctl" completion "$1" >"$root/$2"
+    run rconctl completion "$1" >"$root/$2"
 }
 completion bash usr/share/bash-completion/completions/rconctl
 completion zsh usr/share/zsh/vendor-completions/_rconctl
 completion fish usr/share/fish/vendor_completions.d/rconctl.fish
 
-"$programs/rconctl" manual "$root/usr/share/man/man1"
+run rconctl manual "$root/usr/share/man/man1"
 mkdir -p "$root/usr/share/man/man8"
-"$programs/rcond" manual >"$root/usr/share/man/man8/rcond.8"
+run rcond manual >"$root/usr/share/man/man8/rcond.8"
 find "$root/usr/share/man" -type f -exec gzip -9n {} +
 
 mkdir -p "$to"
@@ -58,7 +65,7 @@ if [ "$(printf '%s\nGLIBC_2.34\n' "$glibc" | sort -V | tail -n1)" != GLIBC_2.34 
 fi
 
 if [ "$only" != deb ]; then
-    tarball=$to/rcon-$version-$(uname -m).tar.gz
+    tarball=$to/rcon-$version-${RCON_MACHINE:-$(uname -m)}.tar.gz
     tar -C "$root" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -czf "$tarball" usr
     echo "$tarball"
     [ -z "$only" ] || exit 0
@@ -69,7 +76,7 @@ put 644 "$here/needrestart.conf" etc/needrestart/conf.d/rcon.conf
 mkdir "$root/DEBIAN"
 printf '%s\n' /etc/needrestart/conf.d/rcon.conf /etc/rcond/rcond.toml >"$root/DEBIAN/conffiles"
 install -m 755 "$here/debian/postinst" "$here/debian/prerm" "$here/debian/postrm" "$root/DEBIAN/"
-architecture=$(dpkg --print-architecture)
+architecture=${RCON_ARCH:-$(dpkg --print-architecture)}
 size=$(du -sk --exclude=DEBIAN "$root" | cut -f1)
 sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/; s/@GLIBC@/${glibc#GLIBC_}/" "$here/debian/control" >"$root/DEBIAN/control"
 package=$to/rcon_${version}_$architecture.deb
