@@ -3,10 +3,12 @@
 //! A bench is a name and a function that gives rows; the ids of rows stay the same from run to run. What could not be measured
 //! is said and has no row; where a peer's run failed there is no number of it, and no ratio.
 
+mod against;
 mod api;
 mod attach;
 mod build;
 mod buildkit;
+mod comparison;
 mod contest;
 mod crowd;
 mod engine;
@@ -54,6 +56,12 @@ pub struct BenchArgs {
     /// Do fewer runs, as a smoke test; the results are not meaningful
     #[arg(long)]
     short: bool,
+    /// Build this commit too, run both builds by turns, and name the rows that differ by more than their noise
+    #[arg(long, value_name = "COMMIT")]
+    against: Option<String>,
+    /// How often each build runs with --against
+    #[arg(long, default_value_t = 3, requires = "against", value_parser = clap::value_parser!(u8).range(2..))]
+    rounds: u8,
 }
 
 /// A bench.
@@ -129,10 +137,14 @@ pub fn run(arguments: &BenchArgs) -> anyhow::Result<ExitCode> {
         ensure!(BENCHES.iter().any(|bench| bench.is_called(name)), "unknown benchmark `{name}`; available: {}", known.join(", "));
     }
     rcon_lab::wait::stop_on_signals()?;
+    let selected = BENCHES.iter().filter(|bench| arguments.name.is_empty() || arguments.name.iter().any(|name| bench.is_called(name)));
+    if let Some(commit) = &arguments.against {
+        return against::run(arguments, commit, &selected.map(|bench| bench.name).collect::<Vec<_>>());
+    }
     let effort = if arguments.short { Effort::Short } else { Effort::Full };
     let mut rows = Vec::new();
     let mut failed = false;
-    for bench in BENCHES.iter().filter(|bench| arguments.name.is_empty() || arguments.name.iter().any(|name| bench.is_called(name))) {
+    for bench in selected {
         eprintln!("== bench {}", bench.name);
         match (bench.run)(effort) {
             Ok(measured) => {

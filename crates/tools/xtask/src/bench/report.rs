@@ -44,7 +44,7 @@ impl Row {
 }
 
 /// The middle one, or the mean of the two in the middle; `None` of nothing.
-fn median(runs: &[f64]) -> Option<f64> {
+pub fn median(runs: &[f64]) -> Option<f64> {
     let mut sorted = runs.to_vec();
     sorted.sort_by(f64::total_cmp);
     let middle = sorted.len() / 2;
