@@ -95,6 +95,7 @@ mod status;
 mod tasks;
 mod terminals;
 mod three_managers;
+mod throughput;
 mod topologies;
 mod traffic;
 mod transcript;

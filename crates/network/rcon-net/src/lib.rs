@@ -48,6 +48,7 @@ mod ruleset;
 mod socket;
 mod sysctl;
 mod tap;
+mod throughput;
 mod traffic;
 pub mod tunnel_client;
 mod tunnel_tables;
@@ -72,6 +73,7 @@ pub use rcon_packet::{
 pub use reach::Origin;
 pub use report::{Problem, Report};
 pub use ruleset::assess_firewall;
+pub use throughput::Transferred;
 pub use traffic::{Counters, NetworkTraffic};
 pub use tunnel_tables::tunnel_tables;
 pub use user_namespace::user_namespace;

@@ -184,7 +184,7 @@ impl HostNet {
         [2, 3, 10, 11].into_iter().map(|column| line.split_ascii_whitespace().nth(column)?.parse::<u64>().ok()).sum()
     }
 
-    async fn inside<T: Send + 'static>(
+    pub(crate) async fn inside<T: Send + 'static>(
         &self,
         container: ContainerId,
         what: &'static str,

@@ -24,7 +24,8 @@ use rcon_rpc::{
         builds_server::BuildsServer, containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
         host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
         networks_server::NetworksServer, node_prune_server::NodePruneServer, node_volumes_server::NodeVolumesServer,
-        port_forward_server::PortForwardServer, swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
+        port_forward_server::PortForwardServer, swarm_server::SwarmServer, system_server::SystemServer,
+        throughput_server::ThroughputServer, volumes_server::VolumesServer,
     },
 };
 
@@ -32,7 +33,12 @@ pub use node_volumes::NodeVolumesService;
 pub use remote::NodeContainersService;
 
 use self::forwarding::Forwarding;
-use crate::{cluster::membership::Membership, observe::sample::Sampler, operations::Operations, peers::client::Peers};
+use crate::{
+    cluster::membership::Membership,
+    observe::{doctor::ThroughputService, sample::Sampler},
+    operations::Operations,
+    peers::client::Peers,
+};
 
 /// The services of the local socket.
 pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
@@ -51,9 +57,11 @@ pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers:
         .add_service(NetworksServer::new(networks::NetworksService(networks)))
 }
 
-/// Adds `Monitoring` to the services of the local socket.
+/// Adds `Monitoring` and `Throughput` to the services of the local socket.
 pub fn with_monitoring(routes: Routes, sampler: Sampler, peers: &Peers) -> Routes {
-    routes.add_service(Forwarding::new(MonitoringServer::new(monitoring::MonitoringService(sampler)), peers))
+    routes
+        .add_service(Forwarding::new(ThroughputServer::new(ThroughputService(sampler.figures.clone())), peers))
+        .add_service(Forwarding::new(MonitoringServer::new(monitoring::MonitoringService(sampler)), peers))
 }
 
 /// Adds `NodeVolumes` to the services of the local socket.

@@ -33,6 +33,7 @@ use rcon_rpc::{
         node_prune_server::NodePruneServer,
         port_forward_server::PortForwardServer,
         reverse_dial_server::{ReverseDialHandler, ReverseDialServer},
+        throughput_server::ThroughputServer,
     },
 };
 use rcon_types::{Failure, FailureKind, NodeId, Role};
@@ -43,7 +44,7 @@ use super::{
     node_prune::NodePruneService, port_forward::PortForwardService, system::SystemService,
 };
 use crate::{
-    observe::sample::Sampler,
+    observe::{doctor::ThroughputService, sample::Sampler},
     operations::{Operations, Origin},
     peers::{client::Peers, proxy::Proxy, reverse::Offers},
     session::ledger::Ledger,
@@ -56,12 +57,13 @@ pub const PRIVILEGE: &str = "access the containers";
 const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";
 
 /// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
-const FOR_MANAGERS: [&str; 12] = [
+const FOR_MANAGERS: &[&str] = &[
     "/rcon.v1.Builds/",
     SAMPLE,
     "/rcon.v1.Containers/",
     "/rcon.v1.Files/",
     "/rcon.v1.PortForward/",
+    "/rcon.v1.Throughput/",
     "/rcon.v1.DiskUsage/",
     "/rcon.v1.Images/Inspect",
     "/rcon.v1.Images/KeepCopy",
@@ -93,6 +95,7 @@ impl NodeContainersService {
             .add_service(Named::<ImagesServer<()>, _>::new(self.clone()))
             .add_service(Named::<BuildsServer<()>, _>::new(self.clone()))
             .add_service(Named::<DiskUsageServer<()>, _>::new(self.clone()))
+            .add_service(Named::<ThroughputServer<()>, _>::new(self.clone()))
             .add_service(Named::<MonitoringServer<()>, _>::new(self.clone()))
             .add_service(Named::<PortForwardServer<()>, _>::new(self.clone()))
             .add_service(Named::<NodePruneServer<()>, _>::new(self.clone()))
@@ -108,6 +111,7 @@ impl NodeContainersService {
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
             .add_service(NodePruneServer::new(NodePruneService(operations.clone())))
             .add_service(BuildsServer::new(BuildsService(operations.builds.clone())))
+            .add_service(ThroughputServer::new(ThroughputService(sampler.figures.clone())))
             .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.

@@ -19,12 +19,18 @@ pub struct Args {
     from: String,
     /// A container, a service (from a node: through its published ports), a node, or an external ADDRESS[:PORT] or domain
     to: Option<String>,
+    /// Measure the encrypted throughput between two nodes instead; this fills their link for 3 seconds in each direction
+    #[arg(long, requires = "to")]
+    throughput: bool,
     #[command(flatten)]
     format: InspectFormat,
 }
 
 /// Runs the verb; its exit code is 1 where anything is wrong.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if let (true, Some(to)) = (args.throughput, &args.to) {
+        return Box::pin(super::throughput::run(agent, [&args.from, to], &args.format)).await;
+    }
     let asked = v1::ExamineRequest { from: args.from, to: args.to.unwrap_or_default() };
     let examination = answer(agent.doctor().examine(asked)).await?;
     let well = examination.pairs.iter().all(|pair| pair.code == "ok");

@@ -8,8 +8,10 @@ mod doctor;
 pub mod encrypt;
 pub mod inspect;
 mod ls;
+pub mod probe;
 mod prune;
 mod rm;
+mod throughput;
 mod top;
 
 use clap::Subcommand;

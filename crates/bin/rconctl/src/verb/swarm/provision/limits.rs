@@ -22,8 +22,6 @@ pub const ELECTION: Duration = Duration::from_secs(30);
 pub const RETRY: Duration = Duration::from_millis(200);
 /// How long a host's name may take to resolve.
 pub const LOOKUP: Duration = Duration::from_secs(3);
-/// How long a daemon may take to open or close a probe target.
-pub const PROBE_TARGET: Duration = Duration::from_secs(60);
 /// How long the traffic test waits for a path between all hosts. Nodes turn to a relay after 15 to 25 s.
 pub const PATHS: Duration = Duration::from_secs(50);
 /// How long an installation waits for another apt.

@@ -5,53 +5,23 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use rcon_proto::v1::{self, open_probe_request::Target};
 use rcon_provision::{Address, Cluster, Host, Request, Topology};
-use rcon_rpc::{
-    status::is_unknown_method,
-    tonic::{Status, Streaming},
-};
+use rcon_rpc::{status::is_unknown_method, tonic::Status};
 use rcon_types::{Failure, FailureKind};
-use tokio::{sync::mpsc, time::timeout};
-use tokio_stream::wrappers::ReceiverStream;
 
-use super::{limits, session::Session};
-
-/// What other hosts probe. The daemon also closes it when this is dropped.
-pub struct ProbeTarget {
-    pub opened: v1::OpenProbeResponse,
-    requests: mpsc::Sender<v1::OpenProbeRequest>,
-    responses: Streaming<v1::OpenProbeResponse>,
-}
+use super::session::Session;
+use crate::verb::network::probe::ProbeTarget;
 
 /// The target of one host, if it is to have one.
 pub type Opened = Result<Option<ProbeTarget>, Failure>;
 
-impl ProbeTarget {
-    /// Opens a target on each host for which `target` gives one.
-    pub async fn open_all(sessions: &[Session], target: impl Fn(usize) -> Option<Target>) -> Vec<Opened> {
-        let open = async |at: usize| match target(at) {
-            Some(target) => Self::open(&sessions[at], target).await.map(Some).map_err(|status| failed(&sessions[at], status)),
-            None => Ok(None),
-        };
-        join_all((0..sessions.len()).map(|at| Box::pin(open(at)))).await
-    }
-
-    /// Returns when their ports or addresses are free again.
-    pub async fn close_all(targets: impl IntoIterator<Item = Option<Self>>) {
-        let close = |Self { requests, mut responses, .. }| async move {
-            drop(requests);
-            // The next step fails with its own message if the target is still there.
-            let _ = timeout(limits::PROBE_TARGET, responses.message()).await;
-        };
-        join_all(targets.into_iter().flatten().map(close)).await;
-    }
-
-    async fn open(session: &Session, target: Target) -> Result<Self, Status> {
-        let (requests, stream) = mpsc::channel(1);
-        let _ = requests.try_send(v1::OpenProbeRequest { target: Some(target) });
-        let mut responses = session.agent.doctor().open_probe(ReceiverStream::new(stream)).await?.into_inner();
-        let opened = timeout(limits::PROBE_TARGET, responses.message()).await.unwrap_or(Ok(None))?;
-        Ok(Self { opened: opened.ok_or_else(|| Status::deadline_exceeded("rcond has not answered"))?, requests, responses })
-    }
+/// Opens a target on each host for which `target` gives one.
+pub async fn open_all(sessions: &[Session], target: impl Fn(usize) -> Option<Target>) -> Vec<Opened> {
+    let open = async |at: usize| {
+        let Some(target) = target(at) else { return Ok(None) };
+        let opened = ProbeTarget::open(target, async |requests| sessions[at].agent.doctor().open_probe(requests).await).await;
+        opened.map(Some).map_err(|status| failed(&sessions[at], status))
+    };
+    join_all((0..sessions.len()).map(|at| Box::pin(open(at)))).await
 }
 
 /// Sets `reached` of all hosts, or of none if one runs a release that cannot probe.
@@ -73,7 +43,7 @@ async fn measure(
     roots: &[u8],
 ) -> Result<Vec<BTreeSet<(usize, Address)>>, Failure> {
     let port = |at: usize| hosts[at].member.is_none().then(|| Target::Port(topology.control_port(at).into()));
-    let targets = ProbeTarget::open_all(sessions, port).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let targets = open_all(sessions, port).await.into_iter().collect::<Result<Vec<_>, _>>()?;
     let id = |to: usize| targets[to].as_ref().map(|target| target.opened.id.clone()).unwrap_or_default();
     let node_id = |to: usize| hosts[to].member.map(|member| rcon_proto::convert::id_bytes(member.node)).unwrap_or_default();
     let dial = async |from: usize| {

@@ -9,14 +9,14 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     limits,
-    probe::{Opened, ProbeTarget, failed},
+    probe::{Opened, failed, open_all},
     session::Session,
     survey::{Managers, retry},
 };
-use crate::{connect::answer, listing};
-
-/// Marks the temporary networks, so that a run removes those of an interrupted one.
-const LABEL: &str = "rcon.provision-test";
+use crate::{
+    connect::answer,
+    verb::network::probe::{ProbeTarget, network_spec, remove_networks},
+};
 
 /// The members to test.
 pub struct Tester<'a> {
@@ -32,10 +32,10 @@ type Targets = [Option<ProbeTarget>];
 impl Tester<'_> {
     /// Returns the measurements, and the cluster as it was at their end: a new node may only just have found that it is behind NAT.
     pub async fn run(&self, cluster: &Cluster) -> Result<(TrafficTest, Cluster), Failure> {
-        let stem = format!("rcon-test-{}-", std::process::id());
-        let remove = async || retry(limits::ELECTION, async || self.remove_networks(&stem).await).await;
+        let remove =
+            async || retry(limits::ELECTION, async || self.managers.ask(async |manager| remove_networks(manager).await).await).await;
         remove().await?;
-        let tested = Box::pin(self.on_networks(&stem, cluster)).await;
+        let tested = Box::pin(self.on_networks(cluster)).await;
         let removed = remove().await;
         let mut test = tested?;
         removed.map_err(|failure| failure.during("could not remove the networks of the traffic test"))?;
@@ -44,11 +44,11 @@ impl Tester<'_> {
         Ok((test, cluster))
     }
 
-    async fn on_networks(&self, stem: &str, cluster: &Cluster) -> Result<TrafficTest, Failure> {
-        let encrypted = self.join(format!("{stem}encrypted"), true, &|_| true).await?;
+    async fn on_networks(&self, cluster: &Cluster) -> Result<TrafficTest, Failure> {
+        let encrypted = self.join(true, &|_| true).await?;
         let encrypted = encrypted.into_iter().collect::<Result<Vec<_>, _>>()?;
         // The managers refuse a node that they know a plain overlay cannot reach.
-        let plain = self.join(format!("{stem}plain"), false, &|at| self.is_public(at, cluster)).await?;
+        let plain = self.join(false, &|at| self.is_public(at, cluster)).await?;
         let plain: Vec<_> = plain.into_iter().map(Result::unwrap_or_default).collect();
         let (topology, began) = (Topology::new(self.request, self.hosts, Some(cluster)), Instant::now());
         let (mut end, mut first_passed, mut passed) = (limits::PATHS, None, None);
@@ -68,14 +68,9 @@ impl Tester<'_> {
     }
 
     /// Creates a network, and attaches the hosts that `select` accepts.
-    async fn join(&self, name: String, encrypted: bool, select: &dyn Fn(usize) -> bool) -> Result<Vec<Opened>, Failure> {
-        let mut spec =
-            v1::NetworkSpec { name: name.clone(), driver: "overlay".into(), attachable: true, internal: true, ..Default::default() };
-        spec.labels.insert(LABEL.to_owned(), String::new());
-        spec.set_encrypted(encrypted);
-        // From the range for benchmarks (RFC 2544): the cluster's pool may be full, or have subnets too small for all hosts.
-        let address = vec![198, 19, std::process::id().to_le_bytes()[0], if encrypted { 0 } else { 128 }];
-        spec.subnets.push(v1::Subnet { prefix: Some(v1::Prefix { address: address.into(), length: 25 }), ..Default::default() });
+    async fn join(&self, encrypted: bool, select: &dyn Fn(usize) -> bool) -> Result<Vec<Opened>, Failure> {
+        let spec = network_spec(encrypted);
+        let name = spec.name.clone();
         let request = v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() };
         let create = async || match self.managers.ask(async |manager| answer(manager.control().create_network(request.clone())).await).await
         {
@@ -83,20 +78,7 @@ impl Tester<'_> {
             _ => Ok(()),
         };
         retry(limits::ELECTION, create).await.map_err(|failure| failure.during("could not create a network for the traffic test"))?;
-        Ok(ProbeTarget::open_all(self.sessions, |at| select(at).then(|| Target::Network(name.clone()))).await)
-    }
-
-    /// The networks of another run may be in use, and then stay.
-    async fn remove_networks(&self, stem: &str) -> Result<(), Failure> {
-        let networks = self.managers.ask(async |manager| listing::cluster_networks(manager).await).await?;
-        for spec in networks.into_iter().filter_map(|network| network.spec).filter(|spec| spec.labels.contains_key(LABEL)) {
-            let request = v1::NetworkReference { network: spec.name };
-            let removed = self.managers.ask(async |manager| answer(manager.control().remove_network(request.clone())).await).await;
-            if request.network.starts_with(stem) {
-                removed?;
-            }
-        }
-        Ok(())
+        Ok(open_all(self.sessions, |at| select(at).then(|| Target::Network(name.clone()))).await)
     }
 
     async fn measure(&self, encrypted: &Targets, plain: &Targets, cluster: &Cluster) -> Result<TrafficTest, Failure> {
