@@ -25,6 +25,7 @@ pub mod ports;
 pub mod reachability;
 mod redacted;
 pub mod relays;
+pub mod replication;
 pub mod routes;
 pub mod secrets;
 mod service_field;

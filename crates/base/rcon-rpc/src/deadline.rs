@@ -37,6 +37,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
         "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
+        "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
         "Images/Replicate" | "Images/KeepCopy" | "NodePrune/Volumes" => Some(BULK),
         "NodePrune/Networks" => Some(CONTAINER),
         // Whoever asks may wait until the node has the blob itself.
