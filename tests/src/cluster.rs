@@ -175,6 +175,7 @@ impl Drop for Cluster {
         for (log, host) in &telling {
             eprintln!("== rcond on {host}:\n{log}");
         }
+        self.secrecy.learn_remaining(&self.rconctl("h1"));
         let kept = self.secrecy.end();
         if let Err(error) = Lab::down(self.lab.name()) {
             eprintln!("the lab did not go: {}", chain(&error));
@@ -183,7 +184,7 @@ impl Drop for Cluster {
             eprintln!("{secret}");
         }
         assert!(failed || telling.is_empty(), "a daemon panicked");
-        assert!(failed || kept.is_ok(), "a frame of an encrypted network was on the wire as it is: {kept:?}");
+        assert!(failed || kept.is_ok(), "the check for cleartext failed: {kept:?}");
     }
 }
 

@@ -36,7 +36,7 @@ impl Rconctl<'_> {
     pub fn finish(&self, arguments: &[&str]) -> anyhow::Result<Finished> {
         let finished = self.lab.run(self.host, &[&["rconctl"], arguments].concat())?;
         if finished.status.success() {
-            self.secrecy.learn(self, arguments);
+            self.secrecy.learn(self, arguments, &finished.stdout);
         }
         Ok(finished)
     }

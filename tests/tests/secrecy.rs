@@ -7,7 +7,7 @@ use rcon_tests::{Cluster, eventually, machine_can};
 const CREATE: &str = "network create --driver overlay --attachable --subnet 10.0.0.0/24";
 
 /// Sends real cleartext between two containers, then gives their subnet to an encrypted network, so that the check must fail.
-fn assert_cleartext_is_reported(run_flags: &str, mac_prefix: &str) {
+fn assert_cleartext_is_reported(run_flags: &str, mac_prefix: &str, create_encrypted: fn(&Cluster)) {
     let cluster = Cluster::one_manager(2);
     let h1 = cluster.rconctl("h1");
     h1.line(&format!("{CREATE} --opt encrypted=false plain")).unwrap();
@@ -23,24 +23,40 @@ fn assert_cleartext_is_reported(run_flags: &str, mac_prefix: &str) {
         cluster.rconctl(host).line(&format!("rm -f on-{host}")).unwrap();
     }
     eventually("the network is unused", || h1.line("network rm plain"));
-    h1.line(&format!("{CREATE} --opt encrypted private")).unwrap();
+    create_encrypted(&cluster);
 
     let panic = catch_unwind(AssertUnwindSafe(|| drop(cluster))).expect_err("the check missed the cleartext");
     let message = panic.downcast_ref::<String>().unwrap();
     assert!(message.contains("was named in the clear"), "{message}");
 }
 
+fn create_network(cluster: &Cluster) {
+    cluster.rconctl("h1").line(&format!("{CREATE} --opt encrypted private")).unwrap();
+}
+
+#[test]
+fn cleartext_of_a_stack_that_a_script_deployed_fails_a_test() {
+    const FILE: &str = "{services: {web: {image: busybox, deploy: {replicas: 0}}}, \
+        networks: {default: {driver_opts: {encrypted: \"true\"}, ipam: {config: [{subnet: 10.0.0.0/24}]}}}}";
+    if machine_can() {
+        assert_cleartext_is_reported("", "02:42:", |cluster| {
+            let script = format!("echo '{FILE}' | rconctl stack deploy --resolve-image never -c - app");
+            cluster.lab.run("h1", &["sh", "-c", &script]).unwrap().success().unwrap();
+        });
+    }
+}
+
 #[test]
 fn cleartext_fails_a_test() {
     if machine_can() {
-        assert_cleartext_is_reported("", "02:42:");
+        assert_cleartext_is_reported("", "02:42:", create_network);
     }
 }
 
 #[test]
 fn cleartext_of_a_network_with_a_policy_fails_a_test() {
     if machine_can() {
-        assert_cleartext_is_reported("--allow-from none --policy-mode audit", "0e:");
+        assert_cleartext_is_reported("--allow-from none --policy-mode audit", "0e:", create_network);
     }
 }
 

@@ -40,6 +40,8 @@ pub struct PacketSocket {
     descriptor: OwnedFd,
     names: HashMap<i32, String>,
     hears_loopback: bool,
+    /// Whether the kernel puts a [`SEGMENT_HEADER`] before each frame.
+    has_header: bool,
     /// How long frames collect in the buffer between two reads.
     batch_interval: Duration,
 }
@@ -60,7 +62,7 @@ impl PacketSocket {
         let descriptor = unsafe { OwnedFd::from_raw_fd(raw) };
         set_option(&descriptor, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1).map_err(|_| failed())?;
         set_option(&descriptor, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, SOCKET_BUFFER).map_err(|_| failed())?;
-        Ok(Self { descriptor, names: HashMap::new(), hears_loopback: false, batch_interval: Duration::ZERO })
+        Ok(Self { descriptor, names: HashMap::new(), hears_loopback: false, has_header: true, batch_interval: Duration::ZERO })
     }
 
     /// Makes it hear the loopback interface too.
@@ -72,7 +74,13 @@ impl PacketSocket {
     pub fn incoming_in_batches(self) -> Result<Self, LabError> {
         set_option(&self.descriptor, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, 1)
             .map_err(|error| LabError::system("ignore outgoing frames", error))?;
-        Ok(Self { batch_interval: BATCH_INTERVAL, ..self })
+        // Failing on a lost frame needs a buffer that outlasts a starved reader. It takes memory only while it is filled.
+        set_option(&self.descriptor, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, 8 * SOCKET_BUFFER)
+            .map_err(|error| LabError::system("enlarge the capture buffer", error))?;
+        // With the header, the kernel withholds frames whose segments it cannot describe.
+        set_option(&self.descriptor, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 0)
+            .map_err(|error| LabError::system("turn off segment headers", error))?;
+        Ok(Self { batch_interval: BATCH_INTERVAL, has_header: false, ..self })
     }
 
     /// Records until the other end of `stopped` is closed.
@@ -121,12 +129,13 @@ impl PacketSocket {
         // SAFETY: all-zero is a valid value of this plain structure.
         let mut address: libc::sockaddr_ll = unsafe { std::mem::zeroed() };
         let mut address_length = size_of::<libc::sockaddr_ll>() as libc::socklen_t;
+        let start = if self.has_header { 0 } else { SEGMENT_HEADER };
         // SAFETY: buffer and address are valid for the lengths given, and outlive the call.
         let length = unsafe {
             libc::recvfrom(
                 self.descriptor.as_raw_fd(),
-                buffer.as_mut_ptr().cast(),
-                buffer.len(),
+                buffer[start..].as_mut_ptr().cast(),
+                buffer.len() - start,
                 libc::MSG_TRUNC,
                 (&raw mut address).cast(),
                 &raw mut address_length,
@@ -142,7 +151,7 @@ impl PacketSocket {
                 _ => Err(LabError::system("read a frame", error)),
             };
         }
-        let length = length as usize;
+        let length = start + length as usize;
         if length < SEGMENT_HEADER {
             return Ok(Some(Received::Unreadable));
         }
