@@ -10,6 +10,7 @@ mod firewall;
 mod host;
 mod package;
 mod plan;
+mod release;
 mod report;
 mod step;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub use firewall::{Firewall, FirewallKind, OverlayPorts, Zone};
 pub use host::{Daemon, Host, Member, deciding_member, why_not_ready};
 pub use package::{Format, Package};
 pub use plan::{Request, plan};
+pub use release::ReleaseFile;
 pub use report::{Installation, Installed, Login, Privilege, REPORT_BEGINS, System};
 pub use step::{Action, Plan, Stage};
 pub use topology::Topology;

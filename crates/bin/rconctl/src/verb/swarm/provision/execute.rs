@@ -55,8 +55,11 @@ impl<'a> Executor<'a> {
     /// Stops after the first stage in which a host has failed. The other hosts of that stage finish their work.
     pub async fn run(mut self, plan: &Plan, hosts: &[Host]) -> Result<(), Vec<Failure>> {
         let actions = || plan.stages.iter().flatten().flat_map(|(at, actions)| actions.iter().map(move |action| (&hosts[*at], action)));
-        if actions().any(|(_, action)| matches!(action, Action::Install { .. })) {
-            self.payloads.iter().try_for_each(|payload| payload.prepare()).map_err(|failure| vec![failure])?;
+        for (at, actions) in plan.stages.iter().flatten() {
+            if actions.iter().any(|action| matches!(action, Action::Install { .. })) {
+                self.progress.set_briefly(*at, "get the package");
+                Box::pin(self.payloads[*at].prepare()).await.map_err(|failure| vec![failure])?;
+            }
         }
         // Before the first restart, after which no manager may be left to ask.
         if !plan.is_partial && actions().any(|(host, _)| host.member.is_some_and(|member| member.role == Role::Manager)) {
@@ -112,7 +115,7 @@ impl<'a> Executor<'a> {
     }
 
     async fn install(&self, at: usize, host: &Host, kind: Installation, action: &Action) -> Result<(), Failure> {
-        let Payload { package, path } = self.payloads[at];
+        let Payload { package, path, .. } = self.payloads[at];
         let unreadable = |error: io::Error| Failure::new(FailureKind::Internal, format!("could not read `{}`: {error}", path.display()));
         let file = File::open(path).await.map_err(unreadable)?;
         let size = file.metadata().await.map_err(unreadable)?.len();

@@ -10,6 +10,14 @@ pub const AT_ONCE: usize = 16;
 pub const MAX_OUTPUT_BYTES: u64 = 256 * 1024;
 /// The largest package, and the largest sum of the three programs.
 pub const MAX_PACKAGE_BYTES: u64 = 2 << 30;
+/// The largest list of a release's checksums.
+pub const MAX_CHECKSUMS_BYTES: u64 = 256 * 1024;
+/// The download of that list.
+pub const CHECKSUMS: Duration = Duration::from_secs(120);
+/// The download of one package.
+pub const DOWNLOAD: Duration = Duration::from_secs(3600);
+/// How long a download may make no progress.
+pub const STALL: Duration = Duration::from_secs(60);
 /// One script on a host, with its upload and its wait for an earlier one.
 pub const SCRIPT: Duration = Duration::from_secs(3600);
 /// How long `ssh` may take to print its settings for a host.

@@ -7,6 +7,7 @@ mod login;
 mod payload;
 mod probe;
 mod progress;
+mod release;
 mod session;
 mod survey;
 mod traffic;
@@ -34,7 +35,7 @@ pub struct Args {
     /// Hosts to log in to with ssh, as root or as a user who may use sudo
     #[arg(required = true, value_name = "[USER@]HOST[:PORT]")]
     hosts: Vec<String>,
-    /// Debian package or tarball to install, or a directory with one for each architecture (default: the programs beside this rconctl)
+    /// Debian package or tarball to install, a directory of them, or the URL of a release (default: the programs beside this rconctl, or else its release)
     #[arg(long, value_name = "FILE")]
     package: Option<PathBuf>,
     /// Number of managers (default: 3 if three hosts can connect to each other, otherwise 1)
@@ -62,7 +63,7 @@ pub async fn run(args: Args, flags: &EndpointFlags) -> Outcome {
     args.name.as_deref().map(crate::verb::context::check_name).transpose()?;
     // Not in TMPDIR, which may be too long for the path of a socket.
     let directory = private_directory(Path::new("/tmp"))?;
-    let payloads = Payload::find(args.package.as_deref(), directory.path())?;
+    let payloads = Box::pin(Payload::locate(args.package.as_deref(), directory.path())).await?;
     let targets = login::targets(&args.hosts, directory.path())?;
     let request = Request {
         package: payloads[0].package.clone(),

@@ -1,4 +1,4 @@
-//! The files that are copied to the hosts: the user's packages, or an archive of the programs beside this `rconctl`.
+//! The files that are copied to the hosts: the user's packages, those of a release, or an archive of the programs beside this `rconctl`.
 
 use std::{
     fs::{self, File},
@@ -7,10 +7,10 @@ use std::{
     process::Command,
 };
 
-use rcon_provision::{Format, Package, Version};
+use rcon_provision::{Format, Package, ReleaseFile, Version};
 use rcon_types::{Failure, FailureKind};
 
-use super::limits;
+use super::{limits, release::Release};
 use crate::os::Os;
 
 const PROGRAMS: [&str; 3] = ["rcond", "rconctl", "rcon-shim"];
@@ -39,13 +39,29 @@ const PACKAGING: [(&str, &str); 16] = [
 /// A package and where it is.
 pub struct Payload {
     pub package: Package,
-    /// For [`Format::Programs`] it exists after [`Payload::prepare`].
+    /// For [`Format::Programs`] and for a release, it exists after [`Payload::prepare`].
     pub path: PathBuf,
+    source: Option<(Release, ReleaseFile)>,
 }
 
 impl Payload {
-    /// What `--package` means, at least one file. Of a directory, these are the packages of the newest version in it.
-    pub fn find(given: Option<&Path>, scratch: &Path) -> Result<Vec<Self>, Failure> {
+    /// What `--package` means, at least one file. Of a directory or a release, these are the packages of the newest version in it.
+    pub async fn locate(given: Option<&Path>, scratch: &Path) -> Result<Vec<Self>, Failure> {
+        let release = match given {
+            Some(given) => given.to_str().and_then(Release::at),
+            None if std::env::current_exe().is_ok_and(|own| PROGRAMS.iter().all(|name| own.with_file_name(name).exists())) => None,
+            None => Release::own()?,
+        };
+        let Some(release) = release else { return Self::find(given, scratch) };
+        let payload = |file: ReleaseFile| Self {
+            package: file.package.clone(),
+            path: scratch.join(&file.name),
+            source: Some((release.clone(), file)),
+        };
+        Ok(newest(release.packages().await?.into_iter().map(payload).collect()))
+    }
+
+    fn find(given: Option<&Path>, scratch: &Path) -> Result<Vec<Self>, Failure> {
         let Some(directory) = given.filter(|path| path.is_dir()) else { return Ok(vec![Self::choose(given, scratch)?]) };
         let mut found = Vec::new();
         for entry in fs::read_dir(directory).map_err(|error| unusable(directory, error))? {
@@ -54,10 +70,7 @@ impl Payload {
                 found.push(Self::choose(Some(&entry.path()), scratch)?);
             }
         }
-        let newest = found.iter().map(|payload| payload.package.version.clone()).max_by(Version::compare);
-        let newest = newest.ok_or_else(|| unusable(directory, "it has no package of rcon").hint(NAMES_HINT))?;
-        found.retain(|payload| payload.package.version == newest);
-        Ok(found)
+        if found.is_empty() { Err(unusable(directory, "it has no package of rcon").hint(NAMES_HINT)) } else { Ok(newest(found)) }
     }
 
     /// The file of `--package`, or an archive that will be made in `directory`.
@@ -71,16 +84,19 @@ impl Payload {
             let package = Package::new(Format::Programs, rcon_version::VERSION, std::env::consts::ARCH);
             let package =
                 package.ok_or_else(|| Failure::new(FailureKind::Internal, "the version of this rconctl is not that of a package"))?;
-            return Ok(Self { package, path: directory.join("programs.tar") });
+            return Ok(Self { package, path: directory.join("programs.tar"), source: None });
         };
         check_size(path).map_err(|error| unusable(path, error))?;
         let package = of_control_file(path).or_else(|| Package::of_file_name(path.file_name()?.to_str()?));
         let package = package.ok_or_else(|| unusable(path, "it is neither the package nor the tarball of rcon").hint(NAMES_HINT))?;
-        Ok(Self { package, path: path.to_owned() })
+        Ok(Self { package, path: path.to_owned(), source: None })
     }
 
-    /// Makes the archive, if one is needed and not there yet.
-    pub fn prepare(&self) -> Result<(), Failure> {
+    /// Downloads the package or makes the archive, if it is not there yet.
+    pub async fn prepare(&self) -> Result<(), Failure> {
+        if let Some((release, file)) = self.source.as_ref().filter(|_| !self.path.exists()) {
+            return release.download(file, &self.path).await;
+        }
         if self.package.format != Format::Programs || self.path.exists() {
             return Ok(());
         }
@@ -91,6 +107,12 @@ impl Payload {
                 .hint("install rcond and rcon-shim into the directory of rconctl, or give --package")
         })
     }
+}
+
+fn newest(mut payloads: Vec<Payload>) -> Vec<Payload> {
+    let version = payloads.iter().map(|payload| payload.package.version.clone()).max_by(Version::compare);
+    payloads.retain(|payload| Some(&payload.package.version) == version.as_ref());
+    payloads
 }
 
 fn unusable(path: &Path, why: impl ToString) -> Failure {
