@@ -11,7 +11,7 @@ use crate::command;
 use crate::error::LabError;
 
 /// What is installed beside the essential packages: init, what the package of rcon depends on, what people look around with, and what provisioning meets.
-const PACKAGES: &str = "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2,procps,wget,busybox-static,ca-certificates,bash-completion,wireguard-tools,apparmor,openssh-server,sudo,ufw";
+const PACKAGES: &str = "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2,procps,wget,busybox-static,ca-certificates,bash-completion,wireguard-tools,apparmor,openssh-server,sudo,ufw,btrfs-progs";
 const PACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/package.sh");
 
 /// The directory with that Debian, nothing of rcon in it. Made once, and kept beside the programs of the build.

@@ -312,6 +312,16 @@ mod tests {
     use std::process::Command;
 
     #[test]
+    fn btrfs_programs_are_installed_where_they_exist_and_are_not_required() {
+        let scripts = concat!(include_str!("scripts/common.sh"), include_str!("scripts/dependencies.sh"));
+        for (programs, package) in [("dnf() { echo $3; return 1; }", "btrfs-progs"), ("zypper() { echo $3; }", "btrfsprogs"), (":", "")] {
+            let script = format!("{scripts}PATH=/nonexistent; {programs}; try_btrfs_programs");
+            let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+            assert_eq!((String::from_utf8_lossy(&output.stdout).trim(), output.status.success()), (package, true));
+        }
+    }
+
+    #[test]
     fn a_host_without_tar_gets_it_from_dnf_or_the_package_is_named() {
         let scripts = concat!(include_str!("scripts/common.sh"), include_str!("scripts/dependencies.sh"));
         for (programs, expected, succeeds) in [

@@ -23,3 +23,8 @@ require_archivers() {
     require_program tar tar
     require_program gzip gzip
 }
+
+# Only standby volumes need it, and some distributions lack it.
+try_btrfs_programs() {
+    has mkfs.btrfs || install_dependency "$(has zypper && echo btrfsprogs || echo btrfs-progs)" || true
+}

@@ -8,7 +8,7 @@ export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 
 # The package lists of a new host are empty or outdated. A host without network access may have all that it needs.
 update_lists() {
-    has nft || apt_get update || true
+    { has nft && has mkfs.btrfs; } || apt_get update || true
 }
 
 require_version() {
@@ -59,6 +59,7 @@ prepare_tarball() {
     require_version "$(cat tree/usr/share/rcon/version 2>/dev/null || echo "${program#* }")"
     ! has apt-get || update_lists
     require_program nft nftables
+    try_btrfs_programs
 }
 
 install_tarball() {
