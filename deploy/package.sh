@@ -7,6 +7,7 @@
 # `rconctl swarm provision` runs this on hosts that may lack binutils (RCON_STRIP=true) and dpkg. It carries a copy of each file that is read here.
 #
 # For programs of another architecture, RCON_ARCH is Debian's name of it, RCON_MACHINE that of `uname -m`, and RCON_EMULATOR runs them.
+# RCON_LICENSES names a file that also has the licences of the dependencies.
 set -eu
 programs=$(readlink -f "$1") version=$2 to=$3 only=${4:-}
 here=$(dirname "$(readlink -f "$0")")
@@ -34,7 +35,7 @@ put 644 "$here/systemd/modules.conf" usr/lib/modules-load.d/rcon.conf
 put 644 "$here/systemd/sysusers.conf" usr/lib/sysusers.d/rcon.conf
 put 644 "$here/rcond.toml" usr/share/doc/rcon/rcond.toml
 put 644 "$here/README.md" usr/share/doc/rcon/README.md
-put 644 "$here/../LICENSE" usr/share/doc/rcon/copyright
+put 644 "${RCON_LICENSES:-$here/../LICENSE}" usr/share/doc/rcon/copyright
 put 644 "$here/needrestart.conf" usr/share/rcon/needrestart.conf
 echo "$version" >"$root/usr/share/rcon/version"
 
@@ -77,7 +78,9 @@ mkdir "$root/DEBIAN"
 printf '%s\n' /etc/needrestart/conf.d/rcon.conf /etc/rcond/rcond.toml >"$root/DEBIAN/conffiles"
 install -m 755 "$here/debian/postinst" "$here/debian/prerm" "$here/debian/postrm" "$root/DEBIAN/"
 architecture=${RCON_ARCH:-$(dpkg --print-architecture)}
-size=$(du -sk --exclude=DEBIAN "$root" | cut -f1)
+# Unlike the figure of du, this is the same on every file system.
+size=$(($(find "$root/usr" "$root/etc" -type f -exec cat {} + | wc -c) / 1024))
+find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/; s/@GLIBC@/${glibc#GLIBC_}/" "$here/debian/control" >"$root/DEBIAN/control"
 package=$to/rcon_${version}_$architecture.deb
 dpkg-deb --root-owner-group --build "$root" "$package" >/dev/null
