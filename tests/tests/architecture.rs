@@ -25,6 +25,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-clock", &[]),
     ("rcon-spawn", &[]),
     ("rcon-disk", &[]),
+    ("rcon-backup", &["rcon-types", "rcon-proto"]),
     ("rcon-identity", &["rcon-types", "rcon-disk"]),
     ("rcon-acme", &["rcon-types", "rcon-proto"]),
     ("rcon-raft", &["rcon-types", "rcon-spawn", "rcon-disk", "rcon-state", "rcon-proto", "rcon-rpc", "rcon-identity"]),
@@ -32,6 +33,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "rcon-manager",
         &[
             "rcon-types",
+            "rcon-backup",
             "rcon-spawn",
             "rcon-clock",
             "rcon-state",
@@ -87,6 +89,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "rcon-agent",
         &[
             "rcon-types",
+            "rcon-backup",
             "rcon-spawn",
             "rcon-clock",
             "rcon-disk",
@@ -115,6 +118,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "rconctl",
         &[
             "rcon-types",
+            "rcon-backup",
             "rcon-spawn",
             "rcon-disk",
             "rcon-clock",
@@ -146,6 +150,7 @@ const ALONE: &[(&[&str], &[&str])] = &[
     // The stubs are generated from the same files as the messages.
     (&["prost-build", "protox"], &["rcon-proto", "rcon-rpc"]),
     (&["tonic*"], &["rcon-rpc"]),
+    (&["age"], &["rcon-backup"]),
     (&["imbl"], &["rcon-state"]),
     // The TLS of registries has nothing in common with that of the cluster.
     (&["rustls"], &["rcon-identity", "rcon-image", "rcon-acme"]),

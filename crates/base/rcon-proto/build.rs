@@ -14,7 +14,8 @@ use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 const REPLICATED: [&str; 2] = ["Txn", "StateSnapshot"];
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 20] = [
+const SECRET: [&str; 21] = [
+    "BackupKeys",
     "BuildHead",
     "Cluster",
     "JoinToken",

@@ -5,6 +5,7 @@
 
 pub mod addresses;
 pub mod assignments;
+pub mod backups;
 pub mod batches;
 pub mod certificates;
 pub mod cluster_ports;

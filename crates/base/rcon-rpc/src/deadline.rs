@@ -34,6 +34,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Raft/Snapshot" | "Images/Import" | "Images/Load" => Some(BULK),
         "Files/Write" | "Files/Diff" | "Files/Commit" | "DiskUsage/Measure" => Some(BULK),
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
+        "Backups/Store" | "Backups/Read" => Some(CONTAINER),
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
         "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),

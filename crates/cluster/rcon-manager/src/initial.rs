@@ -151,6 +151,8 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         ca_key_pkcs8: authority.key_pkcs8().to_vec().into(),
         certificate_life_s: founding.certificate_life.as_secs(),
         key_generation: 0,
+        backups: None,
+        backup_status: None,
         ingress: None,
         encrypt_overlays: founding.encrypt_overlays,
         task_history_limit: founding.task_history_limit.map(task_history_limit).transpose()?,
