@@ -11,7 +11,7 @@ const LAYERS: &[&[&str]] = &[
     // Volumes restrict placement, and the commands for volumes use the scheduler's filters.
     &["batch", "scheduler", "volumes"],
     &["ingress", "policy", "status"],
-    &["spec"],
+    &["build_nodes", "spec"],
     &["constraint"],
     &["cron", "pending_detail", "platform", "route_exposure", "timers"],
 ];

@@ -39,7 +39,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
         "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
-        "Images/Replicate" | "Images/KeepCopy" | "NodePrune/Volumes" => Some(BULK),
+        "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),
         "NodePrune/Networks" => Some(CONTAINER),
         // Whoever asks may wait until the node has the blob itself.
         "Blobs/Get" => Some(BULK),
@@ -55,7 +55,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Control/UpdateNode" | "Control/RemoveNode" | "Control/TransferLeader" | "NodeSession/Leave" => Some(MEMBERSHIP),
         // Registries may be far away; an answer's first byte comes before the first of the image.
         "Images/LogIn" | "Images/ListTags" => Some(MEMBERSHIP),
-        "Images/Resolve" => Some(RESOLVE),
+        "Images/Resolve" | "Images/FindPlatforms" => Some(RESOLVE),
         // They wait for whoever brings content, and remove much at once.
         "Images/Remove" | "Images/Prune" | "Images/StreamPrune" => Some(CONTAINER),
         // Many ways, each with its probes.

@@ -5,6 +5,7 @@
 //! the last one stopped. What a [`Planner`] remembers only keeps the cost of a plan proportional to the change.
 
 mod batch;
+mod build_nodes;
 mod constraint;
 mod counts;
 mod cron;
@@ -26,12 +27,14 @@ mod view;
 pub mod volumes;
 
 pub use batch::CompactOp;
+pub use build_nodes::build_nodes;
 pub use constraint::satisfies_constraint;
 pub use cron::{Schedule, ScheduleError};
 pub use ingress::{check_constraint, ingress_nodes, is_ingress_node};
 pub use pending::{explain_pending, pending_details, pending_reasons};
 pub use pending_detail::pending_text;
 pub use planner::{Plan, Planner};
+pub use platform::architectures;
 pub use policy::enforces_policy;
 pub use route_exposure::{exposed_route_moves, route_fallback_warnings, route_warnings};
 pub use spec::is_current;

@@ -1,5 +1,10 @@
 //! Matches nodes, which name their architecture as `uname -m` does, with image platforms, which use OCI's names.
 
+use std::collections::BTreeSet;
+
+use rcon_proto::v1;
+use rcon_state::State;
+
 /// The operating system of every node.
 pub(crate) const OS: &str = "linux";
 
@@ -28,6 +33,16 @@ pub(crate) fn parse(platform: &str) -> Option<(&str, &str)> {
 pub(crate) fn supports(platforms: &[String], architecture: &str) -> bool {
     let mut parsed = platforms.iter().filter_map(|platform| parse(platform));
     platforms.is_empty() || parsed.any(|(os, wanted)| os.eq_ignore_ascii_case(OS) && same_architecture(wanted, architecture))
+}
+
+/// The architectures of a cluster's nodes, in OCI's names.
+#[must_use]
+pub fn architectures(state: &State) -> BTreeSet<&str> {
+    state.nodes().filter_map(|(_, node)| architecture(node)).collect()
+}
+
+pub(crate) fn architecture(node: &v1::Node) -> Option<&str> {
+    Some(oci_name(&node.description.as_ref()?.architecture)).filter(|name| !name.is_empty())
 }
 
 fn oci_name(name: &str) -> &str {

@@ -17,7 +17,7 @@ pub mod transfer;
 
 pub use failure::{BuildFailure, Cause};
 pub use planner::{NeededImage, Planned, Planner};
-pub use platform::emulator;
+pub use platform::{architecture, emulator};
 use rcon_types::{Failure, FailureKind};
 pub use request::{check, is_ignored};
 

@@ -58,6 +58,12 @@ pub(crate) fn check_single(text: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// OCI's name for the architecture of a platform, or for what `uname -m` prints.
+#[must_use]
+pub fn architecture(platform: &str) -> Option<String> {
+    PlatformName::parse(platform, "").map(|name| name.architecture)
+}
+
 /// The name of the `binfmt_misc` handler without which a host cannot run programs of an architecture; none if it needs none.
 #[must_use]
 pub fn emulator(host: &str, architecture: &str) -> Option<String> {

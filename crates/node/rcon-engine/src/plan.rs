@@ -215,6 +215,7 @@ mod tests {
             size_bytes: 0,
             created_ms: 0,
             aliases: Vec::new(),
+            indexes: Vec::new(),
             task_use_ms: None,
         }
     }

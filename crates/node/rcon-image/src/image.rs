@@ -66,6 +66,8 @@ pub struct Image {
     pub created_ms: u64,
     /// Other manifests of this image, whose layers are compressed differently, oldest first. Services may be pinned to them.
     pub aliases: Vec<Digest>,
+    /// The indexes that join it with its builds for other architectures, oldest first. Services may be pinned to them.
+    pub indexes: Vec<Digest>,
     /// When a task last used it, in ms since 1970, if it is here only for services. None once a user has pulled, loaded or tagged it.
     pub task_use_ms: Option<u64>,
 }

@@ -24,6 +24,8 @@ pub(crate) struct IndexEntry {
     pub(crate) digests: Vec<RepositoryDigest>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) aliases: Vec<Digest>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: Vec<Digest>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) task_use_ms: Option<u64>,
 }

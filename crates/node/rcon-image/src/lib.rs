@@ -51,9 +51,9 @@ pub use platform::{ParsePlatformError, Platform};
 pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest, has_no_tag};
 pub use repository::Repository;
 pub use store::{
-    BuildContent, CachedStep, Chain, Collected, CommitRequest, FinishedStep, Garbage, ImageDetails, ImageStore, ImageStoreOptions,
-    ImportRequest, Imported, Loaded, Names, ProtectedImage, PruneFilter, Pruned, Removed, Step, StepUsage, UnindexedImage, Usage,
-    unindexed_images,
+    BuildContent, CachedStep, Chain, Collected, CommitRequest, FinishedStep, Garbage, INDEX_IMAGES, ImageDetails, ImageStore,
+    ImageStoreOptions, ImportRequest, Imported, Loaded, Names, ProtectedImage, PruneFilter, Pruned, Removed, Step, StepUsage,
+    UnindexedImage, Usage, unindexed_images,
 };
 #[cfg(fuzzing)]
 pub use transfer::fuzzing;

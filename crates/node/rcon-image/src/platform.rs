@@ -72,7 +72,7 @@ impl Platform {
     }
 
     /// What an entry of an index is for, if it says so.
-    fn of_entry(entry: &Descriptor) -> Option<Self> {
+    pub(crate) fn of_entry(entry: &Descriptor) -> Option<Self> {
         let found = entry.platform().as_ref()?;
         let found = Self::normal(&found.os().to_string(), &found.architecture().to_string(), found.variant().as_deref().unwrap_or(""));
         (!found.os.is_empty() || !found.architecture.is_empty()).then_some(found)
@@ -90,7 +90,7 @@ impl Platform {
     }
 
     /// How far an image for `self` is from the best for `wanted`; none where it cannot run there.
-    fn distance(&self, wanted: &Self) -> Option<u16> {
+    pub(crate) fn distance(&self, wanted: &Self) -> Option<u16> {
         if self.os != wanted.os {
             return None;
         }

@@ -143,13 +143,13 @@ fn dockerfile(build: Field<'_>, context: &Path) -> Dockerfile {
     }
 }
 
-/// A node stores one platform of an image. Empty means that of the node that builds.
+/// Empty means those of the nodes on which the service may run.
 fn one_platform(field: Field<'_>, of_service: Option<&String>) -> String {
     match (&list(field)[..], of_service) {
         ([], _) => of_service.cloned().unwrap_or_default(),
         ([only], None) => only.string(),
         (_, None) => {
-            field.ignore("only the platform of the building node is built");
+            field.ignore("the image is built for the nodes on which the service may run");
             String::new()
         }
         (listed, Some(platform)) => {

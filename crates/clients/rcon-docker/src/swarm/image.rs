@@ -29,6 +29,29 @@ pub async fn volume_warnings(api: &Api, headers: &HeaderMap, spec: &v1::ServiceS
     volumes::warnings(spec, &api.operations.images.declared_volumes(request).await.unwrap_or_default())
 }
 
+/// In a cluster of several architectures, limits a service to those of its image. Clients learn them only from registries, and an update
+/// without a lookup repeats those of the `current` image.
+pub async fn limit_platforms(api: &Api, headers: &HeaderMap, spec: &mut v1::ServiceSpec, current: Option<&v1::ServiceSpec>) {
+    let platforms = |spec: &v1::ServiceSpec| Some(spec.task.as_ref()?.placement.as_ref()?.platforms.clone()).filter(|all| !all.is_empty());
+    let Some(image) = image_of(spec).map(str::to_owned) else { return };
+    let is_stale = |current: &v1::ServiceSpec| {
+        image_of(current) != Some(image.as_str()) && !image.contains('@') && platforms(current) == platforms(spec)
+    };
+    if current.is_some_and(|current| current.task == spec.task) || (platforms(spec).is_some() && !current.is_some_and(is_stale)) {
+        return;
+    }
+    let Ok(mut control) = api.cluster.control() else { return };
+    let Ok(cluster) = control.get_cluster(v1::GetClusterRequest { stale: true }).await else { return };
+    let architectures = cluster.into_inner().architectures;
+    if architectures.len() > 1 {
+        let request = v1::FindPlatformsRequest { image, credentials: credentials(headers), architectures };
+        let found = api.operations.images.find_platforms(request).await.unwrap_or_default();
+        if !found.is_empty() {
+            spec.task.get_or_insert_default().placement.get_or_insert_default().platforms = found;
+        }
+    }
+}
+
 pub struct ImageUpdate<'a> {
     pub api: &'a Api,
     pub headers: &'a HeaderMap,

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::{
     errors::{refused, require_create, require_version, rpc_error, version},
-    image::{ImageUpdate, take_lookup, volume_warnings},
+    image::{ImageUpdate, limit_platforms, take_lookup, volume_warnings},
 };
 use crate::{
     Api,
@@ -53,7 +53,8 @@ pub async fn create(
     require_create(&segment)?;
     take_lookup(&api, &sent);
     let name = sent.name.clone();
-    let Converted { spec, mut warnings } = sent.create(&api.cluster.networks().await?)?;
+    let Converted { mut spec, mut warnings } = sent.create(&api.cluster.networks().await?)?;
+    Box::pin(limit_platforms(&api, &headers, &mut spec, None)).await;
     warnings.extend(Box::pin(volume_warnings(&api, &headers, &spec)).await);
     let request = v1::CreateServiceRequest { login: login(&headers, &spec), spec: Some(spec) };
     let view = match api.cluster.services_client()?.create(request).await.map_err(refused) {
@@ -102,7 +103,7 @@ pub async fn update(
     }
     let image = ImageUpdate { api: &api, headers: &headers, current: &current };
     let pin_warnings = Box::pin(image.keep_pinned(&mut sent, lookup)).await;
-    let Converted { spec, mut warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
+    let Converted { mut spec, mut warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
     if spec.name != current.name {
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "renaming services is not supported"));
     }
@@ -110,6 +111,7 @@ pub async fn update(
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "service mode change is not allowed"));
     }
     require_version(based_on, service.spec_version)?;
+    Box::pin(limit_platforms(&api, &headers, &mut spec, Some(&current))).await;
     match pin_warnings {
         Some(pin_warnings) => warnings.extend(pin_warnings),
         None => warnings.extend(Box::pin(image.kept_warning(&spec, service.updated_ms)).await),

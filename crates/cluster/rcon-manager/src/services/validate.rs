@@ -9,7 +9,7 @@ use rcon_proto::{
     v1::{self, op::Op},
 };
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
+use rcon_types::{Failure, FailureKind, NetworkId, NodeId, ServiceId};
 
 use super::{Preview, changes::require_services, spec::normalise, views};
 use crate::{
@@ -22,6 +22,9 @@ use crate::{
 
 /// Stands for the data of a planned secret. It is an htpasswd file, as a route may name the secret.
 const PLANNED_DATA: &[u8] = b"planned:$2y$05$.....................................................";
+
+/// From this feature level on, every manager keeps all images of an index of builds.
+const IMAGE_INDEX_LEVEL: u32 = 7;
 
 pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> Result<v1::ValidateServicesResponse, Failure> {
     require_services(state)?;
@@ -72,7 +75,20 @@ pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> R
     for v1::ValidatedService { spec, warnings, .. } in &mut services {
         warnings.extend(spec.iter().flat_map(|spec| crate::encryption::service_warnings(&preview.state, spec, &mut known)));
     }
+    propose_build_nodes(state, &mut services);
     Ok(v1::ValidateServicesResponse { services })
+}
+
+fn propose_build_nodes(state: &State, services: &mut [v1::ValidatedService]) {
+    if state.feature_level() < IMAGE_INDEX_LEVEL || rcon_planner::architectures(state).len() < 2 {
+        return;
+    }
+    let nodes: Vec<&v1::Node> = state.nodes().map(|(_, node)| node).collect();
+    let id = |node: &v1::Node| NodeId::from_slice(&node.id).ok().map(|id| id.to_string());
+    for validated in services {
+        let chosen = rcon_planner::build_nodes(&nodes, validated.spec.as_ref().and_then(|spec| spec.task.as_ref()));
+        validated.build_nodes = chosen.into_iter().map(|(name, node)| (name.to_owned(), node.and_then(id).unwrap_or_default())).collect();
+    }
 }
 
 fn plan_network(preview: &mut Preview, spec: &v1::NetworkSpec) -> Result<(), Failure> {

@@ -70,6 +70,14 @@ impl ImagesHandler for ImagesService {
         reply(self.0.replicate(request.into_inner()).await)
     }
 
+    async fn create_index(&self, request: Request<v1::CreateIndexRequest>) -> Reply<v1::CreateIndexResponse> {
+        reply(self.0.create_index(request.into_inner()).await)
+    }
+
+    async fn find_platforms(&self, request: Request<v1::FindPlatformsRequest>) -> Reply<v1::FindPlatformsResponse> {
+        reply(self.0.find_platforms(request.into_inner()).await.map(|platforms| v1::FindPlatformsResponse { platforms }))
+    }
+
     async fn keep_copy(&self, request: Request<v1::PinnedImage>) -> Reply<v1::KeepCopyResponse> {
         reply(self.0.keep_copy(request.into_inner()).await.map(|()| v1::KeepCopyResponse {}))
     }

@@ -4,6 +4,7 @@ mod collection;
 mod lookup;
 mod names;
 mod needed;
+mod platforms;
 mod tags;
 mod updates;
 
@@ -120,9 +121,13 @@ impl Images {
         }
         let name: ImageName = asked.image.parse().map_err(bad_name)?;
         let credentials = transfers::credentials(asked.credentials);
-        let resolved = self.transfers.resolve(&name, credentials.as_ref()).await;
+        let mut resolved = self.transfers.resolve(&name, credentials.as_ref()).await;
         let check = match updates::pinned_to(&name, &asked.current) {
-            Some(current) => self.transfers.check_update(&current, &resolved, credentials.as_ref()).await,
+            Some(current) => {
+                self.keep_index(&current, &mut resolved);
+                let check = self.transfers.check_update(&current, &resolved, credentials.as_ref()).await;
+                rcon_image::UpdateCheck { newer_build: check.newer_build.filter(|build| !self.is_in_index(&current, *build)), ..check }
+            }
             None => rcon_image::UpdateCheck::default(),
         };
         let reference = match (name.digest, resolved.digest) {

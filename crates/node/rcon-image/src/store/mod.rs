@@ -11,6 +11,7 @@ mod garbage;
 mod import;
 mod layer_blobs;
 mod load;
+mod multi_platform;
 mod protect;
 mod publish;
 mod remove;
@@ -37,6 +38,8 @@ pub use garbage::Garbage;
 pub use import::{ImportRequest, Imported};
 pub use load::Loaded;
 pub(crate) use load::is_index;
+pub use multi_platform::INDEX_IMAGES;
+pub(crate) use multi_platform::built_images;
 pub use protect::ProtectedImage;
 pub use publish::Names;
 pub use remove::{Collected, PruneFilter, Pruned, Removed, Usage};
@@ -174,7 +177,9 @@ impl ImageStore {
     /// # Errors
     /// Also when the image of that name is for another machine.
     pub fn resolve_for(&self, text: &str, platform: Option<&Platform>) -> Result<Arc<Image>, ImageError> {
-        let image = self.resolve(text)?;
+        let index = text.parse::<ImageName>().ok().and_then(|name| name.digest).zip(platform);
+        let listed = index.and_then(|(index, wanted)| multi_platform::select(self.images().values(), index, wanted).cloned());
+        let image = listed.map_or_else(|| self.resolve(text), Ok)?;
         match platform {
             Some(wanted) if !image.platform.fits(wanted) => {
                 Err(ImageError::Platform { image: text.to_owned(), wanted: wanted.to_string(), there: vec![image.platform.to_string()] })
@@ -257,6 +262,7 @@ impl ImageStore {
             references: image.references.clone(),
             digests: image.digests.clone(),
             aliases: image.aliases.clone(),
+            indexes: image.indexes.clone(),
             task_use_ms: image.task_use_ms,
         });
         let entries: Vec<IndexEntry> = whole.chain(self.damaged().iter().cloned()).collect();
@@ -285,6 +291,7 @@ fn find(images: &BTreeMap<ImageId, Arc<Image>>, text: &str) -> Result<(Arc<Image
             Some(digest) => image.has_digest(name.reference.repository(), digest) || image.manifest == *digest,
             None => image.references.contains(&name.reference),
         });
+        let found = found.or_else(|| multi_platform::select(images.values(), name.digest?, &Platform::host()));
         if let Some(image) = found.or_else(|| images.values().find(|image| name.digest.is_some_and(|pin| image.aliases.contains(&pin)))) {
             return Ok((image.clone(), Some(name.reference).filter(|_| name.digest.is_none())));
         }
@@ -318,6 +325,7 @@ fn load_image(content: &ContentStore, layers: &LayerStore, entry: IndexEntry) ->
         size_bytes,
         created_ms: created_ms(&configuration),
         aliases: entry.aliases,
+        indexes: entry.indexes,
         task_use_ms: entry.task_use_ms,
     })
 }

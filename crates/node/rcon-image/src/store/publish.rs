@@ -104,6 +104,7 @@ impl ImageStore {
             references: names.references,
             digests: names.digests,
             aliases: Vec::new(),
+            indexes: Vec::new(),
             task_use_ms: names.is_for_tasks.then(rcon_clock::now_ms),
         };
         let mut image = load_image(&self.content, &self.layers, entry)?;
@@ -121,6 +122,7 @@ impl ImageStore {
         image.aliases = aliases(earlier.chain(names.alias), image.manifest);
         if let Some(known) = next.get(&image.id) {
             image.task_use_ms = known.task_use_ms.and(image.task_use_ms);
+            image.indexes.clone_from(&known.indexes);
             image.references.extend(known.references.iter().cloned());
             image.digests.extend(known.digests.iter().filter(|digest| !image.digests.contains(digest)).cloned().collect::<Vec<_>>());
         }

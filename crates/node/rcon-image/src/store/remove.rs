@@ -214,7 +214,7 @@ impl ImageStore {
         let mut visited = BTreeSet::new();
         for image in images.values() {
             used_blobs.extend([image.id, image.manifest]);
-            used_blobs.extend(&image.aliases);
+            used_blobs.extend(image.aliases.iter().chain(&image.indexes));
             // Indexes: other nodes need them to verify a pinned name.
             let mut documents = Vec::from_iter(image.digests.iter().map(|known| known.digest));
             while let Some(digest) = documents.pop() {

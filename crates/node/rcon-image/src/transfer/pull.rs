@@ -22,7 +22,7 @@ use crate::{
     pins::Pins,
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
-    store::{ImageStore, Names, is_index},
+    store::{ImageStore, Names, built_images, is_index},
     transfer::{
         Credentials, Inner, PartStep, Progress, Reach, RegistryError, Transfers, blocking,
         documents::{NamedDocument, read_document},
@@ -76,7 +76,15 @@ struct Found {
 impl Found {
     /// What the name means on another node, if no registry knows the image by that.
     fn alias(&self) -> Option<Digest> {
+        if self.built_index().is_some() {
+            return Some(Digest::of(self.links.get(1).unwrap_or(&self.manifest)));
+        }
         Some(self.digest).filter(|digest| !self.digests.iter().any(|known| known.digest == *digest))
+    }
+
+    /// What the name means, if that is an index of this cluster's builds.
+    fn built_index(&self) -> Option<Bytes> {
+        self.links.first().filter(|named| !built_images(named).is_empty()).cloned()
     }
 }
 
@@ -91,22 +99,42 @@ impl Transfers {
     }
 
     /// Copies the image of a service from other nodes, whatever its platform is, unless this node has it. No registry is asked and no
-    /// tag is set. Returns whether it was copied.
+    /// tag is set. Of an index of this cluster's builds, all images are copied. Returns whether anything was missing.
     ///
     /// # Errors
     /// When no node has it, or the disk is full.
     pub fn copy_from_nodes<'a>(&'a self, name: &'a ImageName) -> BoxFuture<'a, Result<bool, ImageError>> {
         Box::pin(async move {
-            let (inner, pins) = (&self.inner, Arc::new(self.inner.store.pins()));
-            if inner.store.resolve(&name.canonical()).is_ok() {
+            let store = self.inner.store.clone();
+            if store.has_all_of(name) {
                 return Ok(false);
             }
-            let found = inner.find_for(&pins, name, None, Reach::All).await.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
-            let manifest = inner.bring(&pins, &found, &Progress::default()).await?;
-            let names = Names { references: Vec::new(), alias: found.alias(), digests: found.digests, is_for_tasks: true };
-            let store = inner.store.clone();
-            blocking(move || store.publish(&pins, &manifest, names).map(|_| true)).await
+            let index = match name.digest {
+                Some(digest) => self.inner.cluster_document(digest).await.filter(|named| !built_images(named).is_empty()),
+                None => None,
+            };
+            let Some(index) = index else { return Box::pin(self.copy_image(name)).await.map(|()| true) };
+            // One that is lost must not cost the others their copies.
+            let mut outcome = Ok(());
+            for (manifest, _) in built_images(&index) {
+                let copied = Box::pin(self.copy_image(&ImageName { digest: Some(manifest), ..name.clone() })).await;
+                outcome = outcome.and(copied);
+            }
+            blocking(move || store.add_index(&index)).await?;
+            outcome.map(|()| true)
         })
+    }
+
+    async fn copy_image(&self, name: &ImageName) -> Result<(), ImageError> {
+        let (inner, pins) = (&self.inner, Arc::new(self.inner.store.pins()));
+        if inner.store.resolve(&name.canonical()).is_ok() {
+            return Ok(());
+        }
+        let found = inner.find_for(&pins, name, None, Reach::All).await.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
+        let manifest = inner.bring(&pins, &found, &Progress::default()).await?;
+        let names = Names { references: Vec::new(), alias: found.alias(), digests: found.digests, is_for_tasks: true };
+        let store = inner.store.clone();
+        blocking(move || store.publish(&pins, &manifest, names).map(drop)).await
     }
 
     pub(super) async fn pull_for(&self, request: &PullRequest, progress: &Progress, is_for_tasks: bool) -> Result<Pulled, ImageError> {
@@ -126,6 +154,7 @@ impl Transfers {
             tracing::warn!(image = %name, from = ?found.registry, %error, "the image is incomplete; trying the next address");
             found = inner.find_at_registries(request, next).await.map_err(|_| error)?;
         };
+        let index = found.built_index();
         let names = Names {
             // A name that was pinned is no tag of its own, as with Docker.
             references: Vec::from_iter(Some(name.reference.clone()).filter(|_| name.digest.is_none())),
@@ -137,7 +166,9 @@ impl Transfers {
         let (image, is_new) = blocking(move || {
             let has_names = |image: &Image| names.references.iter().all(|name| image.references.contains(name));
             let known = store.list().iter().any(|image| image.manifest == manifest && has_names(image));
-            Ok((store.publish(&pins, &manifest, names)?.image, !known))
+            let image = store.publish(&pins, &manifest, names)?.image;
+            index.map(|index| store.add_index(&index)).transpose()?;
+            Ok((image, !known))
         })
         .await?;
         if !image.platform.fits(&request.platform) {
@@ -231,12 +262,17 @@ impl Inner {
         }
         let mut walk = IndexWalk::new(String::new(), platform);
         walk.enter(&named).ok()?;
+        let is_built = !built_images(&named).is_empty();
         let mut links = vec![named];
         loop {
             let entry = walk.next_entry().ok()?;
             let listed = parse_digest(entry.digest()).ok()?;
             if listed == target {
                 return Some(links);
+            }
+            if is_built {
+                links.push(self.cluster_document(listed).await?);
+                return (image_id(&links[1])? == image_id(manifest)?).then_some(links);
             }
             if names_index(&entry)
                 && let Some(nested) = self.cluster_document(listed).await

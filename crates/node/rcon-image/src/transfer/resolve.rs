@@ -96,6 +96,14 @@ impl Transfers {
         })
     }
 
+    /// Whether another node has an image for a platform.
+    pub fn is_on_peers<'a>(&'a self, name: &'a ImageName, platform: &'a Platform) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(peers) = self.inner.peers.get() else { return false };
+            matches!(timeout(RESOLVE_PEERS, peers.image(name, Some(platform), Reach::All)).await, Ok(Some(_)))
+        })
+    }
+
     /// Whether the cluster has a copy of a tag that the registry may have replaced.
     pub fn may_have_outdated_copy<'a>(&'a self, name: &'a ImageName) -> BoxFuture<'a, bool> {
         Box::pin(

@@ -5,6 +5,7 @@ use std::{
     io::{self, Write},
     os::unix::fs::FileTypeExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use rcon_compat::dockerignore::{IgnoreRules, Verdict};
@@ -18,12 +19,13 @@ use crate::{
 };
 
 /// A directory and its ignore rules.
+#[derive(Clone)]
 pub struct Directory {
     /// Absolute, without links.
     pub root: PathBuf,
     /// Selects the copy on the node.
     key: String,
-    rules: IgnoreRules,
+    rules: Arc<IgnoreRules>,
     rules_text: String,
     os: Os,
 }
@@ -59,7 +61,7 @@ impl Directory {
                     return Ok(Self {
                         root,
                         key,
-                        rules: IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?,
+                        rules: Arc::new(IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?),
                         rules_text: text,
                         os,
                     });
@@ -68,7 +70,7 @@ impl Directory {
                 Err(error) => return Err(local(what, &error)),
             }
         }
-        Ok(Self { root, key, rules: IgnoreRules::default(), rules_text: String::new(), os })
+        Ok(Self { root, key, rules: Arc::default(), rules_text: String::new(), os })
     }
 
     /// What a request says of it. `name` is empty for the main context.

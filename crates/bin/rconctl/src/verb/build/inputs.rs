@@ -29,6 +29,16 @@ impl Inputs {
         Self { main, named: BTreeMap::new(), ssh: BTreeMap::new(), private_files: BTreeSet::new() }
     }
 
+    /// The same inputs for another build. `None` if the context is an archive, which can be read only once.
+    pub fn try_clone(&self) -> Option<Self> {
+        let main = match &self.main {
+            Context::Directory(directory) => Context::Directory(directory.clone()),
+            Context::Empty => Context::Empty,
+            Context::Archive(_) => return None,
+        };
+        Some(Self { main, named: self.named.clone(), ssh: self.ssh.clone(), private_files: self.private_files.clone() })
+    }
+
     /// Adds a directory as an additional context. Its own `.dockerignore` applies.
     pub fn add_directory(&mut self, name: &str, path: &Path) -> Result<(), Report> {
         self.named.insert(name.to_owned(), Directory::open(path, None)?);

@@ -35,6 +35,7 @@ const ALLOWED_REQUESTS: [u8; 2] = [11, 13];
 const SUPERVISOR: &str = r#"echo "$SSH_AUTH_SOCK"; read -r line; kill "$SSH_AGENT_PID""#;
 
 /// Where the keys of one id are.
+#[derive(Clone)]
 pub enum Keys {
     /// The socket of a running agent.
     Agent(PathBuf),

@@ -15,7 +15,7 @@ use crate::{
 /// How the image is found, by this command and by the nodes.
 #[derive(Debug, Args)]
 pub struct ImageFlags {
-    /// Do not pin the image to its current digest and platforms
+    /// Do not pin the image to its current digest
     #[arg(long)]
     pub no_resolve_image: bool,
     /// Store your login for the image's registry in the cluster, so that nodes can pull with it
@@ -158,7 +158,7 @@ impl ImageFlags {
     pub async fn look_up_for(&self, agent: &Agent, image: &str, current: &str) -> Result<Image, Report> {
         let unpinned = Image { reference: with_default_tag(image), ..Image::default() };
         if self.no_resolve_image {
-            return Ok(unpinned);
+            return Ok(Image { platforms: Box::pin(unpinned_platforms(agent, image)).await.unwrap_or_default(), ..unpinned });
         }
         let request = v1::ResolveImageRequest {
             image: image.to_owned(),
@@ -202,6 +202,15 @@ impl ImageFlags {
         }
         Ok(found.map(|found| v1::RegistryLogin { host: host.to_owned(), user: found.user, secret: found.secret, ..Default::default() }))
     }
+}
+
+/// The platforms of an image that is not pinned. They are looked up only in a cluster of several architectures.
+async fn unpinned_platforms(agent: &Agent, image: &str) -> Option<Vec<String>> {
+    let cluster = answer(agent.control().get_cluster(v1::GetClusterRequest { stale: true })).await.ok()?;
+    let architectures = Some(cluster.architectures).filter(|architectures| architectures.len() > 1)?;
+    let credentials = credentials::for_image(image).await.ok().flatten();
+    let request = v1::FindPlatformsRequest { image: image.to_owned(), credentials, architectures };
+    Some(answer(agent.images().find_platforms(request)).await.ok()?.platforms)
 }
 
 /// Adds `:latest` to a name without a tag or digest. An image id stays as it is.

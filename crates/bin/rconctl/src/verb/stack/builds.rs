@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use rcon_build::limits::SECRET_BYTES;
-use rcon_compose::{Build, Building, Diagnostics, Stack, build_order};
+use rcon_build::{architecture, limits::SECRET_BYTES};
+use rcon_compose::{Build, Building, Diagnostics, Plan, Stack, build_order};
 use rcon_proto::v1;
-use rcon_types::registry::ImageParts;
+use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
-use super::files::ThisMachine;
+use super::{
+    builders::{Builders, Proposal, Target},
+    files::ThisMachine,
+};
 use crate::{
-    connect::Agent,
+    connect::{Agent, answer},
     output::{line, warnings},
-    report::Report,
+    report::{Report, invalid},
     verb::{
         build::{
             client::{self, Built},
@@ -30,7 +33,7 @@ pub struct BuildFlags {
     /// Also build the services that have both `build` and `image`; those without `image` are always built
     #[arg(long)]
     build: bool,
-    /// Build on this node, instead of the manager that the command talks to
+    /// Build on this node, instead of the manager that the command talks to. Other architectures are built on nodes of their own
     #[arg(long, value_name = "NODE")]
     build_node: Option<String>,
 }
@@ -51,9 +54,11 @@ struct Job {
     head: v1::BuildHead,
     /// The additional contexts that are services, with the names of their images.
     service_contexts: BTreeMap<String, String>,
-    /// Taken when the build runs.
-    inputs: Option<Inputs>,
-    built: Option<Built>,
+    inputs: Inputs,
+    /// One for each architecture.
+    built: Vec<Built>,
+    /// Of the only image, or of the index of all.
+    digest: Option<String>,
 }
 
 impl Builds {
@@ -77,8 +82,9 @@ impl Builds {
                         image: build.image.clone(),
                         head,
                         service_contexts: build.service_contexts.clone(),
-                        inputs: Some(inputs),
-                        built: None,
+                        inputs,
+                        built: Vec::new(),
+                        digest: None,
                     },
                 )),
                 Some((other, job)) if other.has_inputs_of(build) && job.head == head => {}
@@ -122,9 +128,9 @@ impl Builds {
 
     /// The built image of that name, pinned to its digest.
     pub fn result(&self, image: &str) -> Option<Image> {
-        let done = &self.0.iter().find(|job| job.makes(image))?.built.as_ref()?.done;
-        let reference = format!("{}@{}", with_default_tag(image), done.digest);
-        Some(Image { reference, platforms: vec![done.platform.clone()], is_local_build: true, ..Image::default() })
+        let job = self.0.iter().find(|job| job.makes(image))?;
+        let platforms = job.built.iter().map(|built| built.done.platform.clone()).collect();
+        Some(Image { reference: pinned(image, job.digest.as_ref()?), platforms, is_local_build: true, ..Image::default() })
     }
 
     /// What a dry run prints of them.
@@ -132,34 +138,94 @@ impl Builds {
         self.0.iter().map(|job| format!("* image {} (is built; its services are updated if the result differs)\n", job.image)).collect()
     }
 
+    /// Where the services with built images may run, according to a trial plan.
+    pub fn proposals<'a>(&self, stack: &'a Stack, plan: &'a Plan) -> Vec<Proposal<'a>> {
+        let validated = |name: &str| plan.services.iter().find(|step| step.spec.name == name).map(|step| &step.validated);
+        let built = stack.services.iter().filter(|service| self.makes(service.image()));
+        built.filter_map(|service| Some((service.image(), &validated(&service.spec.name)?.build_nodes))).collect()
+    }
+
     /// Runs them one after the other, and stops at the first failure.
-    pub async fn run(&mut self, agent: &Agent, flags: &BuildFlags, is_quiet: bool) -> Result<(), Report> {
-        let builder = match &flags.build_node {
-            Some(node) => agent.on(node).await?,
-            None => agent.clone(),
-        };
-        for index in 0..self.0.len() {
-            let Some(inputs) = self.0[index].inputs.take() else { continue };
-            let job = &self.0[index];
-            let mut head = v1::BuildHead { hold_image: true, ..job.head.clone() };
-            // By digest: the tag may be another image at a registry.
-            let pinned = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
-            head.contexts.extend(pinned.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
-            line(format_args!("Building image {}", job.image))?;
-            let bases = inputs.base_images(&head).into_iter().filter(|image| !self.makes(image)).collect();
-            let done = Box::pin(client::build(&builder, head, inputs, is_quiet)).await;
-            let what = format!("could not build image `{}`; the stack was not changed", job.image);
-            let built = done.map_err(|report| report.failure().clone().during(what))?;
-            warnings(&differing_bases(agent, &builder, &bases, &built.done.platform).await);
-            self.0[index].built = Some(built);
+    pub async fn run(&mut self, agent: &Agent, services: &[Proposal<'_>], flags: &BuildFlags, is_quiet: bool) -> Result<(), Report> {
+        let builders = Box::pin(Builders::find(agent, flags.build_node.clone(), services)).await?;
+        for (index, targets) in self.targets(&builders, services)?.into_iter().enumerate() {
+            for target in &targets {
+                let built = Box::pin(self.build(agent, &self.0[index], target, is_quiet)).await?;
+                self.0[index].built.push(built);
+            }
+            self.0[index].digest = Some(self.0[index].join(agent).await?);
         }
         Ok(())
     }
+
+    /// Where each image is built: for its services, and for the later builds that start from it.
+    fn targets(&self, builders: &Builders, services: &[Proposal<'_>]) -> Result<Vec<Vec<Target>>, Report> {
+        let mut later: Vec<(BTreeSet<String>, Vec<Target>)> = Vec::new();
+        for job in self.0.iter().rev() {
+            let users = services.iter().filter(|(image, _)| job.makes(image));
+            let mut wanted: BTreeSet<String> = users.flat_map(|(_, nodes)| nodes.keys().cloned()).collect();
+            let derived = later.iter().filter(|(needed, _)| needed.iter().any(|image| job.makes(image)));
+            wanted.extend(derived.flat_map(|(_, targets)| targets).map(|target| target.architecture.clone()));
+            let (targets, left_out) = builders.targets(&job.image, &job.head.platform, &wanted)?;
+            warnings(&left_out);
+            later.push((job.needed_images(), targets));
+        }
+        Ok(later.into_iter().rev().map(|(_, targets)| targets).collect())
+    }
+
+    async fn build(&self, agent: &Agent, job: &Job, target: &Target, is_quiet: bool) -> Result<Built, Report> {
+        let builder = match &target.node {
+            Some(node) => agent.on(node).await?,
+            None => agent.clone(),
+        };
+        let inputs = job.inputs.try_clone().ok_or_else(|| invalid(format!("the context of `{}` is not a directory", job.image)))?;
+        let mut head = v1::BuildHead { hold_image: true, ..job.head.clone() };
+        // By digest: the tag may be another image at a registry.
+        let contexts = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
+        head.contexts.extend(contexts.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
+        let suffix = if target.architecture.is_empty() { String::new() } else { format!(" for {}", target.architecture) };
+        line(format_args!("Building image {}{suffix}", job.image))?;
+        let bases = inputs.base_images(&head).into_iter().filter(|image| !self.makes(image)).collect();
+        let what = format!("could not build image `{}`{suffix}; the stack was not changed", job.image);
+        let done = Box::pin(client::build(&builder, head, inputs, is_quiet)).await;
+        let built = done.map_err(|report| {
+            let failure = report.failure().clone().during(&what);
+            let Some(other) = job.built.first() else { return failure };
+            let hints: Vec<String> = failure.hint.clone().into_iter().chain([limit_to(&other.done.platform)]).collect();
+            failure.hint(hints.join("; "))
+        })?;
+        let platform = &built.done.platform;
+        if !suffix.is_empty() && architecture(platform).as_ref() != Some(&target.architecture) {
+            let failure = Failure::new(FailureKind::FailedPrecondition, format!("its base image is for {platform}"));
+            return Err(failure.during(what).hint(limit_to(platform)).into());
+        }
+        warnings(&differing_bases(agent, &builder, &bases, platform).await);
+        Ok(built)
+    }
+}
+
+fn limit_to(platform: &str) -> String {
+    format!("to build and run it on one architecture only, give the service `platform: {platform}`")
+}
+
+fn pinned(image: &str, digest: &str) -> String {
+    format!("{}@{digest}", with_default_tag(image))
 }
 
 impl Job {
+    /// The digest that stands for all of its results.
+    async fn join(&self, agent: &Agent) -> Result<String, Report> {
+        if let [only] = &self.built[..] {
+            return Ok(only.done.digest.clone());
+        }
+        let images = self.built.iter().map(|built| v1::PinnedImage { image: pinned(&self.image, &built.done.digest) }).collect();
+        let index = Box::pin(answer(agent.images().create_index(v1::CreateIndexRequest { images }))).await;
+        let what = format!("could not copy the builds of `{}` to the manager; the stack was not changed", self.image);
+        Ok(index.map_err(|report| report.failure().clone().during(what))?.digest)
+    }
+
     fn needed_images(&self) -> BTreeSet<String> {
-        let mut images = self.inputs.as_ref().map(|inputs| inputs.base_images(&self.head)).unwrap_or_default();
+        let mut images = self.inputs.base_images(&self.head);
         images.extend(self.service_contexts.values().cloned());
         images
     }

@@ -75,9 +75,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     // Builds take minutes: what the cluster refuses is found before them, and the plan that counts is made after them.
     if !builds.is_empty() && !args.dry_run {
         let trial = Planner { agent, args: &args, builds: &builds, is_trial: true };
-        let (_, contexts) = Box::pin(trial.plan(&mut convert(&mut Diagnostics::default()), secrets.clone())).await?;
+        let (plan, contexts) = Box::pin(trial.plan(&mut convert(&mut Diagnostics::default()), secrets.clone())).await?;
         builds.pin_contexts(&contexts);
-        Box::pin(builds.run(agent, &args.builds, args.quiet)).await?;
+        let proposals = builds.proposals(&stack, &plan);
+        Box::pin(builds.run(agent, &proposals, &args.builds, args.quiet)).await?;
     }
     let planner = Planner { agent, args: &args, builds: &builds, is_trial: false };
     let (mut plan, images) = Box::pin(planner.plan(&mut stack, secrets)).await?;

@@ -1,6 +1,7 @@
 //! `rconctl stack`: the services, networks, secrets and configs of Compose files, which a label keeps together.
 
 mod apply;
+mod builders;
 mod builds;
 mod config;
 mod deploy;

@@ -90,7 +90,7 @@ impl Images {
     }
 }
 
-fn pinned(asked: &v1::PinnedImage) -> Result<ImageName, Failure> {
+pub(super) fn pinned(asked: &v1::PinnedImage) -> Result<ImageName, Failure> {
     let name: ImageName = asked.image.parse().map_err(bad_name)?;
     if name.digest.is_none() {
         return Err(Failure::new(FailureKind::InvalidArgument, format!("image `{name}` has no digest")));
@@ -100,7 +100,7 @@ fn pinned(asked: &v1::PinnedImage) -> Result<ImageName, Failure> {
 
 /// Everything by which a service may name an image.
 fn held(image: &Image) -> v1::HeldImage {
-    let digests = image.digests.iter().map(|known| &known.digest).chain([&image.manifest]).chain(&image.aliases);
+    let digests = image.digests.iter().map(|known| &known.digest).chain([&image.manifest]).chain(&image.aliases).chain(&image.indexes);
     v1::HeldImage {
         id: image.id.to_string(),
         references: image.references.iter().map(ToString::to_string).collect(),

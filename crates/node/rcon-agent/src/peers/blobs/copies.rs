@@ -101,7 +101,7 @@ impl ImageCopies {
 
     /// Fetches an image from other nodes, unless this one has it. The transfer goes on if the caller leaves.
     pub async fn keep(&self, name: &ImageName) -> Result<(), Failure> {
-        if self.transfers.store().resolve(&name.canonical()).is_ok() {
+        if self.transfers.store().has_all_of(name) {
             return Ok(());
         }
         let internal = |error: &(dyn std::error::Error + 'static)| Failure::new(FailureKind::Internal, error.to_string());
@@ -136,13 +136,13 @@ impl ImageCopies {
     /// Makes sure that one of the standbys has an image.
     async fn copy_to_standby(&self, workers: &[Member], name: &ImageName) -> Result<(), Failure> {
         let standbys = &workers[..workers.len().min(STANDBYS)];
-        let ask = |position: usize| async move { (position, self.find(&standbys[position], name).await) };
+        let ask = |position: usize| async move { (position, self.has(&standbys[position], name).await) };
         let mut answers: FuturesUnordered<_> = (0..standbys.len()).map(ask).collect();
         let (mut lacking, mut failure) = (Vec::new(), Failure::new(FailureKind::Unavailable, "no other node is ready"));
         while let Some((position, answer)) = answers.next().await {
             match answer {
-                Ok(Some(_)) => return Ok(()),
-                Ok(None) => lacking.push(position),
+                Ok(true) => return Ok(()),
+                Ok(false) => lacking.push(position),
                 Err(why) => failure = why,
             }
         }
@@ -158,18 +158,34 @@ impl ImageCopies {
 
     /// Asks first whether the node has it, so that one that is gone costs seconds and not the time for a transfer.
     async fn copy_to(&self, member: &Member, name: &ImageName) -> Result<(), Failure> {
-        if self.find(member, name).await?.is_some() { Ok(()) } else { self.ask_to_keep(member, name).await }
+        if self.has(member, name).await? { Ok(()) } else { self.ask_to_keep(member, name).await }
     }
 
     async fn ask_to_keep(&self, member: &Member, name: &ImageName) -> Result<(), Failure> {
         let asked = &v1::PinnedImage { image: name.canonical() };
         let keep = |channel: Channel| async move { ImagesClient::new(channel).keep_copy(asked.clone()).await };
-        self.peers.call(member, COPY, keep).await.map(drop).map_err(|failure| failure.during(format!("node `{}`", member.hostname)))
+        self.peers.call(member, COPY, keep).await.map_err(|failure| failure.during(format!("node `{}`", member.hostname)))?;
+        if self.transfers.store().index_platforms(name).is_empty() || self.has(member, name).await? {
+            return Ok(());
+        }
+        let message = format!("node `{}` has not kept the images of all architectures; upgrade its rcond", member.hostname);
+        Err(Failure::new(FailureKind::FailedPrecondition, message))
     }
 
-    /// What a node has under a name.
-    async fn find(&self, member: &Member, name: &ImageName) -> Result<Option<v1::FindImageResponse>, Failure> {
-        let asked = &v1::FindImageRequest { image: name.canonical(), platform: String::new(), accepts_alias: true };
+    /// Whether a node has an image, or all images of an index of builds.
+    async fn has(&self, member: &Member, name: &ImageName) -> Result<bool, Failure> {
+        let platforms: Vec<String> = self.transfers.store().index_platforms(name).iter().map(ToString::to_string).collect();
+        for platform in if platforms.is_empty() { vec![String::new()] } else { platforms } {
+            if self.find(member, name, platform).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// What a node has under a name. An empty platform is any.
+    async fn find(&self, member: &Member, name: &ImageName, platform: String) -> Result<Option<v1::FindImageResponse>, Failure> {
+        let asked = &v1::FindImageRequest { image: name.canonical(), platform, accepts_alias: true };
         let find = |channel: Channel| async move { BlobsClient::new(channel).find_image(asked.clone()).await };
         let found = self.peers.call(member, ANSWER, find).await.map_err(|failure| failure.during(format!("node `{}`", member.hostname)))?;
         Ok(Some(found.into_inner()).filter(|found| !found.manifest.is_empty()))

@@ -112,7 +112,7 @@ impl ImageCopies {
         let asked: Vec<Member> = others.managers.iter().chain(workers).cloned().collect();
         let mut calls = Vec::new();
         for member in &asked {
-            calls.push(self.find(member, name));
+            calls.push(self.find(member, name, String::new()));
         }
         let (mut digests, mut silent) = (None::<Vec<RepositoryDigest>>, BTreeSet::<NodeId>::new());
         for (answer, member) in join_all(calls).await.into_iter().zip(&asked) {

@@ -1,0 +1,108 @@
+//! Decides on which nodes the images of a stack are built.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_build::architecture;
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+
+use crate::{
+    connect::{Agent, answer},
+    listing,
+    report::Report,
+};
+
+/// The image of a service, and [`v1::ValidatedService::build_nodes`].
+pub type Proposal<'a> = (&'a str, &'a BTreeMap<String, String>);
+
+/// One node for each architecture, so that a build finds the results of the earlier ones.
+#[derive(Debug, Default)]
+pub struct Builders {
+    /// `--build-node`.
+    named: Option<String>,
+    /// The architecture of that node, or else of the manager. Empty if the cluster has only one.
+    own: String,
+    /// Ids of ready nodes, by architecture.
+    nodes: BTreeMap<String, String>,
+}
+
+/// One build of an image.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Target {
+    /// Empty if the cluster has only one.
+    pub architecture: String,
+    /// `None` is the manager that the command talks to.
+    pub node: Option<String>,
+}
+
+impl Builders {
+    /// Takes the nodes that the managers have proposed for the services that are built.
+    pub async fn find(agent: &Agent, named: Option<String>, services: &[Proposal<'_>]) -> Result<Self, Report> {
+        let proposed: Vec<_> = services.iter().rev().flat_map(|(_, nodes)| (*nodes).clone()).collect();
+        if proposed.is_empty() {
+            return Ok(Self { named, ..Self::default() });
+        }
+        let view = match named.clone() {
+            Some(node) => Some(answer(agent.control().inspect_node(v1::NodeReference { node })).await?),
+            None => listing::nodes(agent, v1::StreamNodesRequest { stale: true, filters: Vec::new() })
+                .await?
+                .into_iter()
+                .find(|view| view.is_self),
+        };
+        let own = view.and_then(|view| architecture(&view.node?.description?.architecture)).unwrap_or_default();
+        Ok(Self { named, own, nodes: proposed.into_iter().filter(|(_, node)| !node.is_empty()).collect() })
+    }
+
+    /// The builds of an image that is needed on the `wanted` architectures, and a warning for each that no node can build now.
+    /// A `platform` from the file replaces them; without a node of its architecture, it is left to an emulator.
+    pub fn targets(&self, image: &str, platform: &str, wanted: &BTreeSet<String>) -> Result<(Vec<Target>, Vec<String>), Failure> {
+        if !platform.is_empty() || wanted.is_empty() {
+            let architecture = architecture(platform).filter(|_| !self.own.is_empty()).unwrap_or_else(|| self.own.clone());
+            let native = self.native(&architecture).filter(|_| self.named.is_none());
+            return Ok((vec![native.unwrap_or_else(|| Target { architecture, node: self.named.clone() })], Vec::new()));
+        }
+        let targets: Vec<Target> = wanted.iter().filter_map(|architecture| self.native(architecture)).collect();
+        if targets.is_empty() {
+            let message = format!("cannot build image `{image}`: none of the nodes that may run it is ready");
+            return Err(Failure::new(FailureKind::Unavailable, message).hint("deploy again when `rconctl node ls` shows one as ready"));
+        }
+        let warning = |name: &String| {
+            format!("image {image} is not built for {name}, as no such node is ready; to run it there, deploy again when one is")
+        };
+        Ok((targets, wanted.iter().filter(|name| self.native(name).is_none()).map(warning).collect()))
+    }
+
+    fn native(&self, architecture: &str) -> Option<Target> {
+        let node = if architecture == self.own { self.named.clone() } else { Some(self.nodes.get(architecture)?.clone()) };
+        Some(Target { architecture: architecture.to_owned(), node })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan(named: Option<&str>, platform: &str, wanted: &[&str]) -> Option<(String, usize)> {
+        let nodes = [("amd64", "pc"), ("arm64", "pi")].map(|(name, node)| (name.to_owned(), node.to_owned())).into();
+        let builders = Builders { named: named.map(str::to_owned), own: "amd64".to_owned(), nodes };
+        let (targets, warnings) = builders.targets("web", platform, &wanted.iter().map(ToString::to_string).collect()).ok()?;
+        Some((Vec::from_iter(targets.iter().map(|target| target.node.as_deref().unwrap_or("manager"))).join(" "), warnings.len()))
+    }
+
+    #[test]
+    fn each_architecture_is_built_natively_unless_the_user_names_both_platform_and_node() {
+        let both = ["amd64", "arm64"];
+        assert_eq!(plan(None, "", &[]), Some(("manager".into(), 0)));
+        assert_eq!(plan(None, "", &both), Some(("manager pi".into(), 0)));
+        assert_eq!(plan(Some("big"), "", &both), Some(("big pi".into(), 0)));
+        assert_eq!(plan(None, "linux/aarch64", &both), Some(("pi".into(), 0)));
+        assert_eq!(plan(Some("big"), "linux/arm64", &both), Some(("big".into(), 0)));
+        assert_eq!(plan(None, "linux/riscv64", &both), Some(("manager".into(), 0)));
+    }
+
+    #[test]
+    fn an_architecture_without_a_ready_node_is_a_warning_unless_it_is_the_only_one() {
+        assert_eq!(plan(None, "", &["arm64", "riscv64"]), Some(("pi".into(), 1)));
+        assert_eq!(plan(None, "", &["riscv64"]), None);
+    }
+}
