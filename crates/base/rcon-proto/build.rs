@@ -14,7 +14,9 @@ use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 const REPLICATED: [&str; 2] = ["Txn", "StateSnapshot"];
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 21] = [
+const SECRET: [&str; 23] = [
+    "Alerting",
+    "UpdateAlertsRequest",
     "BackupKeys",
     "BuildHead",
     "Cluster",

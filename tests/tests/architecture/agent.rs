@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["cluster"],
     &["network"],
     &["session"],
-    &["events", "file", "host", "limits"],
+    &["disk_use", "events", "file", "host", "limits"],
 ];
 
 #[test]

@@ -4,6 +4,7 @@
 //! an address or a prefix, so that later code never checks again. No gRPC here: the stubs are in `rcon-rpc`.
 
 pub mod addresses;
+pub mod alerts;
 pub mod assignments;
 pub mod backups;
 pub mod batches;

@@ -35,6 +35,16 @@ fn name_alone(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
     f.debug_struct(name).finish_non_exhaustive()
 }
 
+impl fmt::Debug for v1::Alerting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        name_alone(f, "Alerting")
+    }
+}
+impl fmt::Debug for v1::UpdateAlertsRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        name_alone(f, "UpdateAlertsRequest")
+    }
+}
 impl fmt::Debug for v1::GetJoinTokenResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         name_alone(f, "GetJoinTokenResponse")

@@ -1,6 +1,7 @@
 //! How a transaction becomes a new state.
 
 mod address;
+mod alerting;
 mod assign;
 mod certificate;
 mod claim;
@@ -247,6 +248,7 @@ impl Transition {
             Some(Op::PutCertificate(certificate)) => return unrecorded(self.put_certificate(certificate)),
             Some(Op::RemoveCertificate(certificate)) => return unrecorded(self.remove_certificate(certificate)),
             Some(Op::PutAcmeAccount(account)) => return unrecorded(self.put_acme_account(account)),
+            Some(Op::PutAlerting(alerting)) => return unrecorded(self.put_alerting(alerting)),
         };
         written.map(Some)
     }

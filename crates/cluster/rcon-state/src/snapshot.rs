@@ -122,6 +122,7 @@ impl State {
             secret_data: self.workloads.secrets.all_versions().cloned().collect(),
             volumes: self.workloads.volumes.snapshot(),
             certificates: self.workloads.certificates.snapshot(),
+            alerting: self.alerting().cloned(),
             stacks: self.workloads.stacks.values().map(|saved| saved.as_ref().clone()).collect(),
         }
     }
@@ -243,6 +244,7 @@ impl State {
         }
         workloads.volumes = Volumes::from_snapshot(snapshot.volumes.unwrap_or_default()).map_err(|e| malformed("volumes", 0, e))?;
         workloads.certificates = Certificates::from_snapshot(snapshot.certificates.unwrap_or_default());
+        workloads.alerting = snapshot.alerting.map(Arc::new);
         workloads.stacks = snapshot.stacks.into_iter().map(|saved| (saved.name.clone(), Arc::new(saved))).collect();
         Ok(state)
     }

@@ -86,6 +86,7 @@ pub(crate) struct Workloads {
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: Logins,
     pub(crate) stacks: OrdMap<String, Arc<v1::SavedStack>>,
+    pub(crate) alerting: Option<Arc<v1::Alerting>>,
     pub(crate) secrets: Secrets,
     pub(crate) certificates: Certificates,
     pub(crate) volumes: Volumes,

@@ -408,7 +408,12 @@ impl Wiring {
     }
 
     fn sampler(&self, operations: &Operations) -> Sampler {
-        Sampler { containers: operations.containers.clone(), figures: self.figures(), health: self.health() }
+        Sampler {
+            containers: operations.containers.clone(),
+            figures: self.figures(),
+            health: self.health(),
+            data_dir: self.options.data_dir.clone(),
+        }
     }
 
     fn paths(&self) -> PathReporter {

@@ -7,6 +7,7 @@
 mod agent;
 mod api;
 mod cluster;
+mod disk_use;
 mod events;
 mod file;
 #[cfg(fuzzing)]

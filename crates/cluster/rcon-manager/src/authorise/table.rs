@@ -123,6 +123,8 @@ pub const REBALANCE_SERVICE: Rule = rule("Services", "Rebalance", ADMINISTRATORS
 pub const BEGIN_STACK_DEPLOY: Rule = rule("Services", "BeginStackDeploy", ADMINISTRATORS);
 /// Restores them.
 pub const ROLL_BACK_STACK: Rule = rule("Services", "RollbackStack", ADMINISTRATORS);
+/// Lists the latest deploys of a stack.
+pub const GET_STACK_HISTORY: Rule = rule("Services", "GetStackHistory", ADMINISTRATORS);
 /// Removes a service and its tasks.
 pub const REMOVE_SERVICE: Rule = rule("Services", "Remove", ADMINISTRATORS);
 /// Shows one service.
@@ -169,6 +171,12 @@ pub const LIST_CERTIFICATES: Rule = rule("Certificates", "List", ADMINISTRATORS)
 pub const RENEW_CERTIFICATE: Rule = rule("Certificates", "Renew", ADMINISTRATORS);
 /// Removes a certificate.
 pub const REMOVE_CERTIFICATE: Rule = rule("Certificates", "Remove", ADMINISTRATORS);
+/// Shows the settings of alerts without their URLs.
+pub const GET_ALERTS: Rule = rule("Alerts", "Get", ADMINISTRATORS);
+/// Changes the settings of alerts.
+pub const UPDATE_ALERTS: Rule = rule("Alerts", "Update", ADMINISTRATORS);
+/// Has the leader post a test message.
+pub const TEST_ALERT: Rule = rule("Alerts", "Test", ADMINISTRATORS);
 /// A node's beats and assignments.
 pub const SESSION: Rule = rule("NodeSession", "Session", MEMBERS);
 /// Leases an endpoint for the calling node.
@@ -247,6 +255,7 @@ pub const TABLE: &[Rule] = &[
     REBALANCE_SERVICE,
     BEGIN_STACK_DEPLOY,
     ROLL_BACK_STACK,
+    GET_STACK_HISTORY,
     REMOVE_SERVICE,
     INSPECT_SERVICE,
     AWAIT_POLICY,
@@ -270,6 +279,9 @@ pub const TABLE: &[Rule] = &[
     LIST_CERTIFICATES,
     RENEW_CERTIFICATE,
     REMOVE_CERTIFICATE,
+    GET_ALERTS,
+    UPDATE_ALERTS,
+    TEST_ALERT,
     SESSION,
     ATTACH,
     DETACH,

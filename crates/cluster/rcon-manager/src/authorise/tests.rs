@@ -41,6 +41,7 @@ const EXPECTED: &str = "
     Services.Rebalance              x x - - - - - - - -
     Services.BeginStackDeploy       x x - - - - - - - -
     Services.RollbackStack          x x - - - - - - - -
+    Services.GetStackHistory        x x - - - - - - - -
     Services.Remove                 x x - - - - - - - -
     Services.Inspect                x x - - - - - - - -
     Services.AwaitPolicy            x x - - - - - - - -
@@ -64,6 +65,9 @@ const EXPECTED: &str = "
     Certificates.List               x x - - - - - - - -
     Certificates.Renew              x x - - - - - - - -
     Certificates.Remove             x x - - - - - - - -
+    Alerts.Get                      x x - - - - - - - -
+    Alerts.Update                   x x - - - - - - - -
+    Alerts.Test                     x x - - - - - - - -
     NodeSession.Session             - x x x - - - - - -
     NodeSession.Attach              - x x x - - - - - -
     NodeSession.Detach              - x x x - - - - - -
@@ -173,7 +177,7 @@ fn each_cell_of_the_table_is_as_it_must_be() {
 fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../proto/rcon/v1");
     let mut declared = BTreeSet::new();
-    for file in ["control", "services", "secrets", "certificates", "session", "ca", "raft"] {
+    for file in ["control", "services", "secrets", "certificates", "alerts", "session", "ca", "raft"] {
         let text = std::fs::read_to_string(directory.join(format!("{file}.proto"))).unwrap();
         let mut service = "";
         for line in text.lines().map(str::trim) {

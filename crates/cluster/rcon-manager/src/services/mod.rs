@@ -81,6 +81,13 @@ impl ServicesHandler for ServicesApi {
         Ok(Response::new(response))
     }
 
+    async fn get_stack_history(&self, request: Request<v1::GetStackHistoryRequest>) -> Result<Response<v1::StackHistory>, Status> {
+        let at = self.gate.admit(&table::GET_STACK_HISTORY, &request).await?;
+        let state = at.shared.replica.read().await.map_err(refused)?;
+        let entries = state.saved_stack(&request.get_ref().stack).map(|saved| saved.history.clone()).unwrap_or_default();
+        Ok(Response::new(v1::StackHistory { entries }))
+    }
+
     async fn remove(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::RemoveServiceResponse>, Status> {
         let at = self.gate.admit(&table::REMOVE_SERVICE, &request).await?;
         reply(changes::remove(&at.shared, &request.into_inner().service).await)

@@ -14,6 +14,10 @@ use crate::{
     workloads::service_name,
 };
 
+/// The entries of a stack's history, and the names in each list of an entry. Both shape the replicated state, so they cannot change.
+const HISTORY_ENTRIES: usize = 10;
+const HISTORY_NAMES: usize = 10;
+
 impl Transition {
     pub(super) fn save_stack(&mut self, save: &v1::SaveStack) -> Result<(), Halt> {
         let deploy = save.deploy.as_ref().ok_or_else(|| Refusal::invalid("field `deploy` is missing"))?;
@@ -35,7 +39,9 @@ impl Transition {
         let saved = old.filter(|_| save.keep_services).cloned().unwrap_or_else(|| self.capture_stack(&deploy.stack, has_failed));
         let earlier = saved.deployed.iter().filter(|name| !deploy.changed.contains(name) && self.state.service_by_name(name).is_some());
         let deployed = earlier.chain(&deploy.changed).cloned().collect();
+        let history = self.extend_history(deploy, false);
         self.write_stack(v1::SavedStack {
+            history,
             deployed,
             version: self.index,
             changed: deploy.changed.clone(),
@@ -58,8 +64,10 @@ impl Transition {
         if !is_as_read || steps.len() != restore.services.len() {
             return Err(modified_concurrently(&restore.stack).into());
         }
-        let deployed = steps.iter().filter(|step| step.target.is_some()).map(|step| step.name.to_owned()).collect();
-        let replaced = v1::SavedStack { deployed, ..self.capture_stack(&restore.stack, |_| false) };
+        let names = |kept: bool| steps.iter().filter(|step| step.target.is_some() == kept).map(|step| step.name.to_owned()).collect();
+        let change = v1::StackDeploy { stack: restore.stack.clone(), changed: names(true), pruned: names(false) };
+        let history = self.extend_history(&change, true);
+        let replaced = v1::SavedStack { deployed: change.changed, history, ..self.capture_stack(&restore.stack, |_| false) };
         for service in steps.iter().filter_map(|step| step.current) {
             self.release_ports_and_routes(service)?;
         }
@@ -82,6 +90,19 @@ impl Transition {
         if !is_pruned {
             self.forget_empty_stack(stack);
         }
+    }
+
+    fn extend_history(&self, change: &v1::StackDeploy, rollback: bool) -> Vec<v1::StackHistoryEntry> {
+        let entry = v1::StackHistoryEntry {
+            time_ms: self.time_ms,
+            rollback,
+            changed: change.changed.iter().take(HISTORY_NAMES).cloned().collect(),
+            removed: change.pruned.iter().take(HISTORY_NAMES).cloned().collect(),
+            changed_count: change.changed.len() as u64,
+            removed_count: change.pruned.len() as u64,
+        };
+        let earlier = self.state.saved_stack(&change.stack).into_iter().flat_map(|saved| &saved.history).cloned();
+        std::iter::once(entry).chain(earlier).take(HISTORY_ENTRIES).collect()
     }
 
     /// The stack as it is. A service that `has_failed` is saved with its previous specification.

@@ -22,6 +22,7 @@ use crate::{
         parts::Parts,
         settings::{LOST_ADDRESSES, NodeSettings},
     },
+    disk_use::DiskUse,
     file::{self, Durability},
     host::{Attributes, Facts},
     limits,
@@ -90,6 +91,7 @@ impl Presence {
         // A way that was narrow before this daemon started is so until it is measured again.
         let narrowest = Some(self.known_mtu()).filter(|known| (1..says.underlay_mtu).contains(&known.0));
         says.underlay_mtu = within(Mtu(says.underlay_mtu), narrowest).0;
+        says.disk_pressure_percent = self.disk_pressure(0);
         Ok(Place {
             settings: watch::Sender::new(settings),
             description: watch::Sender::new(says),
@@ -124,7 +126,9 @@ impl Presence {
                 narrowed = narrowest.changed() => narrowed.is_ok(),
             };
             let cdi_before = std::mem::replace(&mut cdi_versions, self.attributes.cdi_dirs.versions());
-            let is_new = is_new || cdi_before != cdi_versions;
+            let pressure_before = place.description.borrow().disk_pressure_percent;
+            let pressure = self.disk_pressure(pressure_before);
+            let is_new = is_new || cdi_before != cdi_versions || pressure != pressure_before;
             // An address that is missing may come at any moment, as a host's network does while it starts.
             let is_missing = place.unreachable.borrow().is_some();
             let before = place.settings.borrow().clone();
@@ -146,6 +150,7 @@ impl Presence {
             described = Instant::now();
             let Ok(mut now) = self.describe(&settings).await else { continue };
             now.says.underlay_mtu = within(Mtu(now.says.underlay_mtu), narrow).0;
+            now.says.disk_pressure_percent = pressure;
             place.description.send_if_modified(|known| {
                 // These are kept up by `RelayUse`.
                 (now.says.behind_nat, now.says.needs_relay) = (known.behind_nat, known.needs_relay);
@@ -166,6 +171,10 @@ impl Presence {
                 _ => {}
             }
         }
+    }
+
+    fn disk_pressure(&self, reported: u32) -> u32 {
+        DiskUse::of(&self.data_dir).map_or(reported, |disk| disk.pressure_percent(reported))
     }
 
     /// The host's addresses as they are now, stored if they have changed. `None` if another host runs as this node at the old ones.

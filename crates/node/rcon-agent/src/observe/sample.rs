@@ -1,6 +1,6 @@
 //! One sample of this host's load and health. It holds counters; the caller computes rates from two samples.
 
-use std::fs;
+use std::{fs, path::PathBuf};
 
 use rcon_proto::v1;
 use rcon_types::Failure;
@@ -9,7 +9,7 @@ use super::{
     figures::Figures,
     health::{Health, Trouble},
 };
-use crate::operations::Containers;
+use crate::{disk_use::DiskUse, operations::Containers};
 
 /// The sources of a sample.
 #[derive(Clone)]
@@ -20,6 +20,8 @@ pub struct Sampler {
     pub figures: Figures,
     /// Knows why the host is not ready.
     pub health: Health,
+    /// Its disk is measured.
+    pub data_dir: PathBuf,
 }
 
 impl Sampler {
@@ -38,6 +40,9 @@ impl Sampler {
             problems: self.health.ready().problems.into_iter().map(problem).collect(),
             ..Default::default()
         };
+        if let Ok(DiskUse { bytes, .. }) = DiskUse::of(&self.data_dir) {
+            (sample.disk_bytes, sample.disk_available_bytes) = (bytes.used.saturating_add(bytes.available), bytes.available);
+        }
         if request.containers {
             sample.containers = self.containers.stats(v1::StatsRequest::default()).await?.containers;
         }

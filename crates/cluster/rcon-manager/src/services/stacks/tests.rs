@@ -147,6 +147,17 @@ fn a_deploy_counts_as_failed_only_while_it_is_recent_and_has_not_recovered() {
 }
 
 #[test]
+fn the_history_of_a_stack_keeps_its_latest_deploys() {
+    let mut fixture = deployed(&[spec("a", "0")]);
+    for version in 1..12 {
+        deploy(&mut fixture, &[spec("a", &version.to_string())]);
+    }
+    deploy(&mut fixture, &[spec("a", "last"), spec("b", "1")]);
+    let history = &fixture.state.saved_stack("shop").unwrap().history;
+    assert_eq!((history.len(), history[0].changed_count, history[1].changed_count), (10, 2, 1));
+}
+
+#[test]
 fn a_stack_that_has_rolled_back_by_itself_is_left_alone() {
     let mut fixture = deployed(&[spec("a", "1")]);
     deploy(&mut fixture, &[spec("a", "2")]);

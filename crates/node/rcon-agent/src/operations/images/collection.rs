@@ -3,18 +3,18 @@
 //! It never removes an image that a user has pulled, loaded, built or tagged, that a container uses, or that a service needs.
 
 use std::{
-    io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use rcon_clock::now_ms;
 use rcon_image::{Image, PruneFilter};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::Failure;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
 use super::Images;
+use crate::disk_use::DiskUse;
 
 /// The least and the most time between two looks at the disk. In between, it is the minimum age.
 const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -93,59 +93,5 @@ impl Images {
         {
             debug!(%failure, image = %id, "could not record the use of an image");
         }
-    }
-}
-
-/// The use of a file system. As with `df`, what is reserved for root counts neither as used nor as available.
-#[derive(Debug, Clone, Copy)]
-struct DiskUse {
-    bytes: Count,
-    inodes: Count,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Count {
-    used: u64,
-    available: u64,
-}
-
-impl DiskUse {
-    fn of(path: &Path) -> Result<Self, Failure> {
-        let disk = rustix::fs::statvfs(path).map_err(|error| Failure::from_error(FailureKind::Internal, &io::Error::from(error)))?;
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Ok(Self {
-            bytes: Count { used: bytes(disk.f_blocks.saturating_sub(disk.f_bfree)), available: bytes(disk.f_bavail) },
-            inodes: Count { used: disk.f_files.saturating_sub(disk.f_ffree), available: disk.f_favail },
-        })
-    }
-
-    fn exceeds(self, percent: u8) -> bool {
-        self.bytes.exceeds(percent) || self.inodes.exceeds(percent)
-    }
-}
-
-impl Count {
-    fn exceeds(self, percent: u8) -> bool {
-        u128::from(self.used) * 100 > (u128::from(self.used) + u128::from(self.available)) * u128::from(percent)
-    }
-
-    fn after_freeing(self, amount: u64) -> Self {
-        Self { used: self.used.saturating_sub(amount), available: self.available.saturating_add(amount) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_disk_exceeds_a_threshold_by_its_bytes_or_its_inodes() {
-        let count = |used, available| Count { used, available };
-        // btrfs has no count of inodes.
-        let disk = |bytes| DiskUse { bytes, inodes: count(0, 0) };
-        assert!(!disk(count(850, 150)).exceeds(85) && disk(count(851, 149)).exceeds(85));
-        assert!(!disk(count(u64::MAX, 0)).exceeds(100));
-        assert!(DiskUse { bytes: count(1, 9), inodes: count(9, 1) }.exceeds(85));
-        assert_eq!([149, 150].map(|freed| disk(count(900, 100).after_freeing(freed)).exceeds(75)), [true, false]);
     }
 }
