@@ -10,6 +10,7 @@ pub mod parts;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use rcon_types::difference::add_sorted;
 use thiserror::Error;
 
 pub use self::list::{Keyed, difference};
@@ -109,7 +110,7 @@ pub fn is_empty(delta: &v1::AssignmentsDelta) -> bool {
     *delta == numbers
 }
 
-/// The set after the change.
+/// The set after the change. It must be in the order of [`sort`], and stays so.
 ///
 /// # Errors
 /// When the delta is of another epoch, does not start where the set is, leads backwards, or names a network that the set would not have.
@@ -122,12 +123,10 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
         set.managers = delta.managers;
     }
 
-    let replaced: BTreeSet<Bytes> = delta.removed_peers.into_iter().chain(delta.peers.iter().map(|p| p.node_id.clone())).collect();
-    set.peers.retain(|p| !replaced.contains(&p.node_id));
-    set.peers.extend(delta.peers);
+    set.managers.sort_by(|a, b| a.node_id.cmp(&b.node_id));
+    list::apply(&mut set.peers, delta.peers, delta.removed_peers);
 
     // In place: most deltas leave all networks but one as they are.
-    set.networks.sort_by(|a, b| network_id(a).cmp(network_id(b)));
     let find = |networks: &[v1::NetworkAssignment], id: &Bytes| networks.binary_search_by(|network| network_id(network).cmp(id));
     let removed: BTreeSet<Bytes> = delta.removed_networks.into_iter().collect();
     set.networks.retain(|network| !removed.contains(network_id(network)));
@@ -138,14 +137,16 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
         }
     }
     let replaced: BTreeSet<Bytes> = delta.removed_endpoints.into_iter().chain(delta.endpoints.iter().map(|e| e.id.clone())).collect();
-    if !replaced.is_empty() {
-        for network in &mut set.networks {
-            network.endpoints.retain(|e| !replaced.contains(&e.id));
-        }
+    for network in &mut set.networks {
+        list::remove(&mut network.endpoints, &replaced, |endpoint, id| endpoint.id.cmp(id));
     }
+    let mut added: BTreeMap<usize, Vec<v1::Endpoint>> = BTreeMap::new();
     for endpoint in delta.endpoints {
         let position = find(&set.networks, &endpoint.network_id).map_err(|_| Refused::UnknownNetwork)?;
-        set.networks[position].endpoints.push(endpoint);
+        added.entry(position).or_default().push(endpoint);
+    }
+    for (position, endpoints) in added {
+        add_sorted(&mut set.networks[position].endpoints, endpoints, |a, b| a.id.cmp(&b.id));
     }
     for mtu in delta.mtus {
         let position = find(&set.networks, &mtu.network_id).map_err(|_| Refused::UnknownNetwork)?;
@@ -159,7 +160,6 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
     set.mesh_mtu = delta.mesh_mtu.unwrap_or(set.mesh_mtu);
     set.relays = delta.relays.or(set.relays).filter(|relays| *relays != v1::Relays::default());
     set.ingress = delta.ingress.or(set.ingress).filter(|_| !delta.removed_ingress);
-    sort(&mut set);
     Ok(set)
 }
 

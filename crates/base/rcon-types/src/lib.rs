@@ -8,6 +8,7 @@ mod backoff;
 pub mod boolean;
 pub mod cluster;
 pub mod device;
+pub mod difference;
 pub mod duration;
 pub mod failure;
 pub mod filter;

@@ -1,8 +1,12 @@
 //! Lists of a set whose elements are replaced as a whole: their order, their difference, and how a difference is applied.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use bytes::Bytes;
+use rcon_types::difference::add_sorted;
 
 use crate::v1;
 
@@ -53,9 +57,16 @@ pub fn difference<'a, T: Keyed + 'a>(old: impl IntoIterator<Item = &'a T>, new: 
 
 pub(super) fn apply<T: Keyed>(list: &mut Vec<T>, changed: Vec<T>, removed: Vec<Bytes>) {
     let replaced: BTreeSet<Bytes> = removed.into_iter().chain(changed.iter().map(Keyed::key)).collect();
-    if !replaced.is_empty() {
-        list.retain(|element| !replaced.contains(&element.key()));
-        list.extend(changed);
+    remove(list, &replaced, |element, key| element.key().cmp(key));
+    add_sorted(list, changed, |a, b| a.key().cmp(&b.key()));
+}
+
+/// Removes the elements with these keys from a sorted list.
+pub(super) fn remove<T>(list: &mut Vec<T>, keys: &BTreeSet<Bytes>, order: impl Fn(&T, &Bytes) -> Ordering) {
+    let found: Vec<usize> = keys.iter().filter_map(|key| list.binary_search_by(|element| order(element, key)).ok()).collect();
+    if !found.is_empty() {
+        let (mut found, mut positions) = (found.into_iter().peekable(), 0_usize..);
+        list.retain(|_| positions.next().and_then(|position| found.next_if_eq(&position)).is_none());
     }
 }
 
