@@ -78,6 +78,8 @@ struct Next {
     head_start: Backoff,
     /// Whether it asks for a full set.
     full: bool,
+    /// The resume token of the last delta, unless a full set has followed it.
+    resume_token: u64,
     /// Whether the manager has sent this session anything.
     greeted: bool,
     /// The position of the manager that is tried first.
@@ -96,7 +98,7 @@ impl Session {
     pub async fn run_filtered(mut self, stop: CancellationToken, filter: fn(&mut Down)) {
         let turn = self.link.first_turn();
         let head_start = Backoff::new(limits::HEAD_START.0, limits::HEAD_START.1);
-        let mut next = Next { pause: limits::RECONNECT.0, head_start, full: false, greeted: false, turn, filter };
+        let mut next = Next { pause: limits::RECONNECT.0, head_start, full: false, resume_token: 0, greeted: false, turn, filter };
         let keep = async {
             self.wait_for_statuses().await;
             loop {
@@ -162,7 +164,7 @@ impl Session {
     }
 
     async fn with(&mut self, candidate: &Candidate, next: &mut Next) -> End {
-        let opened = timeout(limits::SESSION_OPEN, self.open(candidate, next.full)).await;
+        let opened = timeout(limits::SESSION_OPEN, self.open(candidate, next)).await;
         let (channel, up, down) = match opened {
             Ok(Ok(opened)) => opened,
             Ok(Err(failure)) => return End::Lost(failure),
@@ -175,12 +177,12 @@ impl Session {
     async fn open(
         &self,
         candidate: &Candidate,
-        full: bool,
+        next: &Next,
     ) -> Result<(Channel, mpsc::Sender<v1::SessionUp>, Streaming<v1::SessionDown>), Failure> {
         let channel = self.link.open(candidate)?;
         let (up, receiver) = mpsc::channel(limits::SESSION_QUEUE);
         let set = self.ledger.current();
-        let last_revision = if full { 0 } else { self.ledger.resume_revision() };
+        let last_revision = if next.full { 0 } else { self.ledger.resume_revision() };
         let hello = v1::Hello {
             epoch: set.epoch,
             last_revision,
@@ -189,6 +191,7 @@ impl Session {
             manager_ids: set.managers.iter().map(|manager| manager.node_id.clone()).collect(),
             description: Some(self.description.borrow().clone()),
             accepts_parts: true,
+            resume_token: next.resume_token,
             ended_tasks: reports::ended_tasks(&set.tasks, &self.statuses.borrow()),
         };
         up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
@@ -256,9 +259,12 @@ impl Session {
                 confirmation.receive(down);
             }
             let taken = match message.down {
-                Some(Down::Full(set)) => self.ledger.take_full(set),
+                Some(Down::Full(set)) => self.ledger.take_full(set).map(|()| next.resume_token = 0),
                 Some(Down::Delta(delta)) => match expand(delta) {
-                    Ok(delta) => self.ledger.take_delta(delta),
+                    Ok(delta) => {
+                        let token = delta.resume_token;
+                        self.ledger.take_delta(delta).map(|()| next.resume_token = token)
+                    }
                     Err(error) => return lost(&error.to_string()),
                 },
                 Some(Down::Alive(alive)) => {
