@@ -8,5 +8,6 @@ mod merging;
 mod plans;
 mod policy;
 mod routes;
+mod standby;
 mod syntax;
 mod variables;

@@ -1,6 +1,9 @@
 //! Names every key that the conversion did not read, and says why where that is known.
 
-use super::field::{Record, Visit};
+use super::{
+    field::{Record, Visit},
+    standby,
+};
 use crate::node::Node;
 
 /// Keys, separated by spaces; why they are ignored; and what to do instead.
@@ -23,10 +26,19 @@ const REASONS: &[(&str, &str, &str)] = &[
 ];
 
 pub fn warn(node: &Node, record: &Record) {
-    for (key, value) in node.entries().filter(|(key, _)| !key.starts_with("x-") || *key == "x-rcon") {
+    // Other extensions at the top level hold anchors.
+    let is_ours = |key: &str, value: &Node| key == "x-rcon" || (!node.position.key.is_empty() && standby::is_requested(key, value));
+    for (key, value) in node.entries().filter(|(key, value)| !key.starts_with("x-") || is_ours(key, value)) {
         match record.visit(value) {
             Some(Visit::Read) => warn(value, record),
             Some(Visit::Reported) => {}
+            None if standby::is_requested(key, value) => {
+                record
+                    .diagnostics
+                    .borrow_mut()
+                    .warnings
+                    .insert(value.position.problem("ignored: this gives no volume a standby", standby::HINT));
+            }
             None if node.text_of("external") == "true" => {
                 let problem = value.position.problem("ignored: it is `external`, so the stack does not create it", "");
                 record.diagnostics.borrow_mut().warnings.insert(problem);

@@ -12,6 +12,7 @@ mod networks;
 mod policy;
 mod secrets;
 mod security;
+pub mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,6 +120,7 @@ impl<'a> Converter<'a> {
         }
         container.labels = self.labels(service.get("labels"));
         container.mounts = self.mounts(service);
+        standby::refuse_misplaced(service);
         container.networks = self.attachments(key, service);
         let mut labels = self.labels(service.get("deploy").get("labels"));
         labels.insert(IMAGE_LABEL.to_owned(), container.image.clone());

@@ -11,12 +11,13 @@ use rcon_types::{
     mount::{Propagation, Recursion, clean_target},
 };
 
-use super::{Converter, container::check_templates, field::Field};
+use super::{Converter, container::check_templates, field::Field, standby};
+use crate::STACK_LABEL;
 
 /// The volumes with `external: true`. All others have the label of the stack.
 pub(super) fn external_volumes(spec: &v1::ServiceSpec) -> Vec<String> {
     let volumes = spec.task.iter().flat_map(v1::TaskSpec::named_volumes);
-    volumes.filter(|(_, volume)| volume.labels.is_empty()).map(|(_, volume)| volume.name.clone()).collect()
+    volumes.filter(|(_, volume)| !volume.labels.contains_key(STACK_LABEL)).map(|(_, volume)| volume.name.clone()).collect()
 }
 
 impl<'a> Converter<'a> {
@@ -70,13 +71,14 @@ impl<'a> Converter<'a> {
             definition.error(error.to_string(), "rename the volume");
         }
         if definition.get("external").is_true() {
-            // It is read from the mount, so it applies to a volume that exists.
-            volume.labels.retain(|label, _| label == rcon_proto::volumes::MAY_BE_EMPTY_LABEL);
+            // These are read from the mount, so they apply to a volume that exists.
+            volume.labels.retain(|label, _| label == rcon_proto::volumes::MAY_BE_EMPTY_LABEL || standby::is_label(label));
         } else {
             volume.driver = definition.get("driver").string();
             volume.options = definition.get("driver_opts").pairs();
             volume.labels.extend(self.labels(definition.get("labels")));
         }
+        standby::apply(definition, &mut volume);
         volume
     }
 }

@@ -172,6 +172,7 @@ const VOLUME_DEFINITION: Kind = Object(&[
     ("external", EXTERNAL),
     ("labels", Pairs),
     ("x-cluster-spec", CLUSTER_VOLUME),
+    ("x-rcon", Object(&[("standby", NotNull(&INTEGER)), ("size", Scalar(scalars::size_as_written)), ("interval", DURATION)])),
 ]);
 
 /// Docker's extension for CSI volumes.
