@@ -27,6 +27,20 @@ pub fn row(volume: &v1::VolumeView) -> Value {
         "Slots": volume.slots.join(","),
         "Condition": volume.condition,
         "Status": "N/A",
+        "Replication": volume.replication.as_ref().map(replication),
+    })
+}
+
+fn replication(view: &v1::ReplicationView) -> Value {
+    json!({
+        "Primary": view.primary,
+        "Standby": view.standby,
+        "RecoveryPoint": view.recovery_point_ms.map(time_text),
+        "RecoveryPointMs": view.recovery_point_ms,
+        "IntervalMs": view.settings.as_ref().map(|settings| settings.interval_ms),
+        "SizeBytes": view.size_bytes,
+        "UsedBytes": view.used_bytes,
+        "Problem": view.problem,
     })
 }
 

@@ -3,10 +3,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
+    time::Instant,
 };
 
 use rcon_compat::text::printable;
-use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_proto::v1::{self, ReplicationPhase, TaskCause, TaskState};
 use rcon_types::{Availability, Failure, FailureKind};
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
         client,
         wait::{Frame, Poller, Screen, interruptible, problems, unfinished},
     },
+    verb::volume::{STALL, standby},
 };
 
 /// The names of slots, each with the name of its service.
@@ -34,8 +36,9 @@ pub async fn wait(agent: &Agent, node: String, mut drained: Slots) -> Outcome {
     let notice = format!("Use `rconctl node ps {}` to check progress.", printable(&node));
     interruptible(&notice, async {
         let (mut poller, mut screen) = (Poller::new(), Screen::new(false));
+        let mut last_progress = Instant::now();
         loop {
-            if let Some(progress) = poller.tolerate(look(agent, &node, &mut drained).await)? {
+            if let Some(progress) = poller.tolerate(look(agent, &node, &mut drained, &mut last_progress).await)? {
                 screen.show(progress.frame)?;
                 if let Some(notes) = progress.done {
                     warnings(&notes);
@@ -54,7 +57,7 @@ struct Progress {
     done: Option<Vec<String>>,
 }
 
-async fn look(agent: &Agent, node: &str, drained: &mut Slots) -> Result<Progress, Report> {
+async fn look(agent: &Agent, node: &str, drained: &mut Slots, last_progress: &mut Instant) -> Result<Progress, Report> {
     let (left, shown) = (slots(agent, node).await?, printable(node));
     drained.extend(left.clone());
     let mut notes = Vec::new();
@@ -73,15 +76,32 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots) -> Result<Progress
     let starting = newest.iter().filter_map(|view| view.task.as_ref()).filter(|task| is_starting(task)).count();
     let frame = |text: String, problems| Frame { lines: vec![("drain".to_owned(), text)], problems };
     if !left.is_empty() || starting > 0 {
+        *last_progress = Instant::now();
         let text =
             if left.is_empty() { format!("replacements starting: {starting}") } else { format!("tasks left on {shown}: {}", left.len()) };
         return Ok(Progress { frame: frame(text, problems(&newest)), done: None });
+    }
+    let moving = replicated_volumes(agent, &newest).await?;
+    let is_switching = |view: &v1::ReplicationView| matches!(view.phase(), ReplicationPhase::HandingOver | ReplicationPhase::Promoting);
+    if moving.iter().any(|view| is_switching(view) && view.problem.is_empty()) {
+        *last_progress = Instant::now();
+    }
+    // The leader needs a moment to begin a move, and to place the task after it.
+    if !moving.is_empty() && last_progress.elapsed() < STALL {
+        return Ok(Progress { frame: frame(format!("volumes moving to their standbys: {}", moving.len()), Vec::new()), done: None });
     }
     notes.extend(newest.iter().filter_map(warning));
     let ended = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
     let last_of_slots = ended.chunk_by(|a, b| a.name == b.name).filter_map(<[_]>::first);
     notes.extend(unfinished::warning(last_of_slots.filter(|view| drained.contains_key(&view.name))));
     Ok(Progress { frame: frame(format!("no task runs on {shown}"), Vec::new()), done: Some(notes) })
+}
+
+/// The volumes with a standby whose slots should run and do not.
+async fn replicated_volumes(agent: &Agent, newest: &[v1::TaskView]) -> Result<Vec<v1::ReplicationView>, Report> {
+    let is_waiting = |slot: &String| newest.iter().any(|view| view.name == *slot && warning(view).is_some());
+    let rows = standby::primaries(agent).await?.into_iter().filter(|row| row.slots.iter().any(is_waiting));
+    Ok(rows.filter_map(|row| row.replication).filter(|view| !view.standby.is_empty()).collect())
 }
 
 /// The newest task of each slot.

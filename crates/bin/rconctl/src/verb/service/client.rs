@@ -3,6 +3,7 @@
 use rcon_compat::text::id_text;
 use rcon_proto::{
     levels::feature_level,
+    replication::STANDBY_LEVEL,
     routes::{ROUTE_OPTIONS_LEVEL, ROUTES_LABEL},
     v1,
 };
@@ -80,7 +81,7 @@ pub async fn require_support(agent: &Agent) -> Result<(), Report> {
     }
 }
 
-/// Fails if the specifications have CDI devices, routes or allow lists, and the daemon would ignore that.
+/// Fails if the specifications have CDI devices, routes, standbys or allow lists, and the daemon would ignore that.
 pub async fn require_features(agent: &Agent, specs: &[v1::ServiceSpec]) -> Result<(), Report> {
     if specs.iter().filter_map(|spec| spec.task.as_ref()).any(v1::TaskSpec::requests_devices) {
         crate::older_daemon::require_cdi(agent).await?;
@@ -90,6 +91,13 @@ pub async fn require_features(agent: &Agent, specs: &[v1::ServiceSpec]) -> Resul
     }
     if specs.iter().flat_map(|spec| &spec.routes).any(v1::Route::has_options) {
         Box::pin(crate::older_daemon::require_level(agent, ROUTE_OPTIONS_LEVEL, "have routes with options")).await?;
+    }
+    if specs
+        .iter()
+        .filter_map(|spec| spec.task.as_ref())
+        .any(|task| task.named_volumes().any(|(_, volume)| volume.replication() != Ok(None)))
+    {
+        Box::pin(crate::older_daemon::require_level(agent, STANDBY_LEVEL, "have volumes with a standby")).await?;
     }
     if specs.iter().any(|spec| spec.policy.is_some()) {
         crate::verb::policy::support::require_for_services(agent).await?;

@@ -1,7 +1,7 @@
 //! `rconctl volume create`
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
+use rcon_proto::{replication::STANDBY_LABEL, v1};
 
 use super::node::NodeFlag;
 use crate::{
@@ -45,6 +45,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         labels: parse_pairs(&args.label),
         created_ms: 0,
     };
+    if asked.labels.contains_key(STANDBY_LABEL) {
+        warnings(&[format!("{STANDBY_LABEL} has no effect here; set it on a service's mount, or use `rconctl volume replicate`")]);
+    }
     let created = match args.node.client(agent)? {
         Some(mut node) => args.node.call(node.create(asked)).await?,
         None => answer(agent.volumes().create(asked)).await?,

@@ -16,7 +16,7 @@ pub struct Args {
     /// Filter KEY=VALUE (repeatable): name, driver, label, dangling
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// List the volumes of all nodes, with their sizes and the slots that use them (on a manager)
+    /// List the volumes of all nodes, with their sizes, their standbys and the slots that use them (on a manager)
     #[arg(short, long)]
     cluster: bool,
     #[command(flatten)]
@@ -31,6 +31,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     )
     .await?;
     warnings(&listed.warnings);
+    warnings(&super::standby::problems(&listed.volumes));
     let rows: Vec<_> = listed.volumes.iter().map(rcon_compat::volume::row).collect();
     let mut columns = vec![Column("DRIVER", "Driver"), Column("VOLUME NAME", "Name")];
     if args.cluster {

@@ -10,11 +10,15 @@ mod import;
 pub mod inspect;
 mod ls;
 mod node;
+mod promote;
 mod prune;
 mod relocate;
+mod replicate;
 mod rm;
+pub mod standby;
 
 use clap::Subcommand;
+pub use relocate::STALL;
 
 use crate::{connect::Agent, report::Outcome};
 
@@ -40,6 +44,10 @@ pub enum Volume {
     Clone(clone::Args),
     /// Move a volume to another node of the cluster
     Move(relocate::Args),
+    /// Keep a standby copy of a volume on another node, or stop doing so
+    Replicate(replicate::Args),
+    /// Run the services of a volume on its standby
+    Promote(promote::Args),
     /// Make a node's copy of a volume the one that services use
     Adopt(adopt::Args),
     /// Let the services that use a volume start on a new, empty one
@@ -63,6 +71,8 @@ impl Volume {
             Self::Import(args) => import::run(args, agent).await,
             Self::Clone(args) => clone::run(args, agent).await,
             Self::Move(args) => relocate::run(args, agent).await,
+            Self::Replicate(args) => Box::pin(replicate::run(args, agent)).await,
+            Self::Promote(args) => Box::pin(promote::run(args, agent)).await,
             Self::Adopt(args) => adopt::run(args, agent).await,
             Self::Forget(args) => forget::run(args, agent).await,
             Self::Prune(args) => prune::run(args, agent).await,

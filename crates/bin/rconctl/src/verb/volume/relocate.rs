@@ -23,11 +23,11 @@ use crate::{
 };
 
 /// How long a slot may be without a task that is starting before the command reports that.
-const STALL: Duration = Duration::from_secs(15);
+pub const STALL: Duration = Duration::from_secs(15);
 
 /// Example: rconctl volume move data h2
 ///
-/// The tasks that use the volume are stopped, and start on the new node with all their volumes. An interrupted move is finished by running it again.
+/// The tasks that use the volume are stopped, and start on the new node with all their volumes. With a standby, they stop only while the last changes are sent. An interrupted move is finished by running it again.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name of a volume that only tasks use, or no container
@@ -46,13 +46,18 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let asked = v1::MoveVolumeRequest { volume: args.volume, to: args.node, from: args.from };
     let moved = meanwhile("moving", answer(agent.volumes().relocate(asked))).await?;
+    finish(agent, &moved, args.detach).await
+}
+
+/// Prints the result of a command that has stopped slots, and waits until they run on the volume's node.
+pub async fn finish(agent: &Agent, moved: &v1::VolumeView, detach: bool) -> Outcome {
     warnings(&moved.warnings);
     line(&moved.name)?;
-    if args.detach || moved.slots.is_empty() {
+    if detach || moved.slots.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
     let notice = "Use `rconctl service ps` to check progress.";
-    interruptible(notice, Box::pin(meanwhile("starting", until_running(agent, &moved)))).await
+    interruptible(notice, Box::pin(meanwhile("starting", until_running(agent, moved)))).await
 }
 
 /// Waits until each slot runs on the destination, or one of them fails there or stays without a node.

@@ -1,0 +1,100 @@
+//! `rconctl volume replicate`
+
+use std::{process::ExitCode, time::Instant};
+
+use clap::Args as ClapArgs;
+use rcon_compat::when::duration_ms;
+use rcon_proto::v1;
+use rcon_types::{ByteSize, Failure, FailureKind};
+
+use super::{
+    STALL,
+    standby::{call, finish, primaries},
+};
+use crate::{
+    archive::meanwhile,
+    connect::Agent,
+    report::Outcome,
+    verb::service::wait::{Poller, interruptible},
+};
+
+/// Example: rconctl volume replicate --size 20G data
+///
+/// Replication is asynchronous: if the volume's host is lost, so are the writes since the last snapshot. Turning it on or off stops the volume's tasks while its files are copied once, together with the other volumes that they write to.
+#[derive(Debug, ClapArgs)]
+pub struct Args {
+    /// Name of a volume that a service has used
+    volume: String,
+    /// Disk space to reserve on both nodes, such as 20G; required the first time
+    #[arg(long, value_parser = size)]
+    size: Option<u64>,
+    /// Time between two snapshots, from 1s to 1h; at first 30s
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    interval: Option<u64>,
+    /// Hostname or id of the node for the standby; by default the managers choose
+    #[arg(long, value_name = "NODE")]
+    standby: Option<String>,
+    /// Hostname or id of the node whose copy is meant, if slots use several
+    #[arg(long, default_value = "", value_name = "NODE")]
+    from: String,
+    /// Make it a plain volume again, and delete the standby
+    #[arg(long, conflicts_with_all = ["size", "interval", "standby"])]
+    off: bool,
+    /// With --off: delete the standby even if it may be the last copy
+    #[arg(long, requires = "off")]
+    force: bool,
+    /// Do not wait for the tasks to run, or for the standby's first snapshot
+    #[arg(short, long)]
+    detach: bool,
+}
+
+/// Runs the verb.
+pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let request = v1::ReplicateVolumeRequest {
+        volume: args.volume.clone(),
+        from_node: args.from,
+        settings: Some(v1::ReplicationSettings { size_bytes: args.size.unwrap_or(0), interval_ms: args.interval.unwrap_or(0) }),
+        standby_node: args.standby.unwrap_or_default(),
+        off: args.off,
+        force: args.force,
+    };
+    let done = meanwhile("converting", call(agent.services().replicate_volume(request))).await?;
+    let (node_id, node) = (done.node_id.clone(), done.replication.clone().unwrap_or_default().primary);
+    let code = finish(agent, &args.volume, node, done, args.detach).await?;
+    if args.detach || args.off || code != ExitCode::SUCCESS {
+        return Ok(code);
+    }
+    let copying = meanwhile("copying to the standby", until_first_snapshot(agent, &args.volume, &node_id));
+    interruptible("Use `rconctl volume ls --cluster` to check progress.", Box::pin(copying)).await
+}
+
+/// Fails when the managers keep reporting a problem.
+async fn until_first_snapshot(agent: &Agent, volume: &str, node_id: &[u8]) -> Outcome {
+    let failure =
+        |why: &str| Failure::new(FailureKind::FailedPrecondition, why).during(format!("volume `{volume}` has no usable standby yet"));
+    let (mut poller, mut last_progress) = (Poller::new(), Instant::now());
+    loop {
+        if let Some(rows) = poller.tolerate(primaries(agent).await)? {
+            let view = rows.into_iter().find(|row| row.name == volume && row.node_id == node_id).and_then(|row| row.replication);
+            let view = view.ok_or_else(|| failure("it was moved or converted back meanwhile").hint("run the command again"))?;
+            if view.recovery_point_ms.is_some() && view.problem.is_empty() {
+                return Ok(ExitCode::SUCCESS);
+            }
+            if view.problem.is_empty() {
+                last_progress = Instant::now();
+            } else if last_progress.elapsed() > STALL {
+                return Err(failure(&view.problem).hint(view.remedy).into());
+            }
+        }
+        poller.pause().await;
+    }
+}
+
+/// In the request, 0 would keep the current value.
+fn size(text: &str) -> Result<u64, &'static str> {
+    text.parse::<ByteSize>().ok().map(|size| size.0).filter(|bytes| *bytes > 0).ok_or("expected a size such as 20G")
+}
+
+fn interval(text: &str) -> Result<u64, &'static str> {
+    duration_ms(text).filter(|ms| *ms > 0).ok_or("expected a duration such as 30s or 5m")
+}

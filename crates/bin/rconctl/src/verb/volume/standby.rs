@@ -1,0 +1,43 @@
+//! What the commands for volumes with a standby share.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::v1;
+use rcon_rpc::{
+    batches::collect,
+    tonic::{Response, Status},
+};
+
+use super::relocate;
+use crate::{
+    connect::Agent,
+    older_daemon,
+    report::{Outcome, Report},
+};
+
+/// Waits for the answer of a call.
+pub async fn call<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Report> {
+    Box::pin(call).await.map(Response::into_inner).map_err(|status| older_daemon::explain(status, "standby volumes"))
+}
+
+/// The primary copies of the cluster's replicated volumes.
+pub async fn primaries(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
+    let listed = Box::pin(collect(agent.services().list_volumes(v1::ListRecordedVolumesRequest::default()))).await;
+    let listed = older_daemon::or(listed, async { Ok(v1::ListVolumesResponse::default()) }).await?;
+    Ok(listed.volumes.into_iter().filter(|row| row.replication.is_some() && !row.is_standby).collect())
+}
+
+/// Ends a command as a move to `node` ends.
+pub async fn finish(agent: &Agent, volume: &str, node: String, change: v1::ReplicationChange, detach: bool) -> Outcome {
+    let v1::ReplicationChange { node_id, slots, warnings, .. } = change;
+    let view = v1::VolumeView { name: volume.to_owned(), node, node_id, slots, warnings, ..Default::default() };
+    Box::pin(relocate::finish(agent, &view, detach)).await
+}
+
+/// A warning for each listed volume whose standby needs attention.
+pub fn problems(rows: &[v1::VolumeView]) -> Vec<String> {
+    let views = rows.iter().filter(|row| !row.is_standby).filter_map(|row| row.replication.as_ref());
+    let problems: BTreeSet<String> =
+        views.filter(|view| !view.problem.is_empty()).map(|view| format!("{}; {}", view.problem, view.remedy)).collect();
+    problems.into_iter().collect()
+}
