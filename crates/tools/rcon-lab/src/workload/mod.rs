@@ -20,7 +20,7 @@ pub enum Workload {
     Nginx,
     /// `redis`, with `redis-cli` and a volume at `/data`.
     Redis,
-    /// `postgres`, with `psql`, `pg_isready` and `pg_basebackup`. It needs `POSTGRES_PASSWORD` or `POSTGRES_PASSWORD_FILE`.
+    /// `postgres`, with `psql`, `pg_isready`, `pgbench` and `pg_basebackup`. It needs `POSTGRES_PASSWORD` or `POSTGRES_PASSWORD_FILE`.
     Postgres,
     /// `restic`, the backup program, as the entrypoint.
     Restic,
@@ -150,7 +150,7 @@ fn add_postgres(root: &Path, server: &Path) -> Result<(), LabError> {
     for module in ["lib/plpgsql.so", "lib/dict_snowball.so"] {
         rootfs::add_program(root, &installation.join(module), &inside.join(module))?;
     }
-    for program in ["bin/postgres", "bin/initdb", "bin/psql", "bin/pg_isready", "bin/pg_basebackup"] {
+    for program in ["bin/postgres", "bin/initdb", "bin/psql", "bin/pg_isready", "bin/pg_basebackup", "bin/pgbench"] {
         rootfs::add_program(root, &installation.join(program), &inside.join(program))?;
         symlink(Path::new("/").join(&inside).join(program), root.join(program)).map_err(|error| LabError::file("link", program, error))?;
     }

@@ -35,6 +35,7 @@ mod scale;
 mod services;
 mod site;
 mod stacks;
+mod standby;
 mod start;
 
 use std::path::PathBuf;
@@ -116,6 +117,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "policy", run: policy::run },
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
+    Bench { name: "standby", run: standby::run },
     Bench { name: "build", run: build::run },
     Bench { name: "api", run: api::run },
     Bench { name: "https.cpu", run: https::cost },
