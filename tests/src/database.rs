@@ -65,6 +65,21 @@ impl<'a> Database<'a> {
     /// Waits until the writer has made further commits. The database must then have all that it ever acknowledged. Returns their number.
     #[track_caller]
     pub fn assert_no_commit_is_lost(&self, when: &str) -> usize {
+        self.assert_all_are_kept_but(&BTreeSet::new(), when)
+    }
+
+    /// The same, except for the commits with these keys.
+    #[track_caller]
+    pub fn assert_all_are_kept_but(&self, given_up: &BTreeSet<u64>, when: &str) -> usize {
+        let (acknowledged, stored) = self.commits(when);
+        let lost: Vec<_> = acknowledged.difference(&stored).filter(|key| !given_up.contains(key)).collect();
+        assert!(lost.is_empty(), "{} of {} commits are lost {when}: {lost:?}", lost.len(), acknowledged.len());
+        acknowledged.len()
+    }
+
+    /// Waits until the writer has made further commits. Returns the keys that were acknowledged, and those that are stored.
+    #[track_caller]
+    pub fn commits(&self, when: &str) -> (BTreeSet<u64>, BTreeSet<u64>) {
         let keys = |text: &str| text.lines().filter(|line| !line.is_empty()).map(|line| line.parse().unwrap()).collect::<BTreeSet<u64>>();
         let log = |tail| self.cluster.rconctl(self.writer_host).finish(&["logs", "--tail", tail, "writer"]).unwrap();
         let newest = || keys(&log("10").success().unwrap()).pop_last();
@@ -75,8 +90,6 @@ impl<'a> Database<'a> {
         });
         let acknowledged = keys(&log("all").success().unwrap());
         let stored = keys(&eventually("the database answers", || self.query("SELECT time FROM commits")));
-        let lost: Vec<_> = acknowledged.difference(&stored).collect();
-        assert!(lost.is_empty(), "{} of {} commits are lost {when}: {lost:?}", lost.len(), acknowledged.len());
-        acknowledged.len()
+        (acknowledged, stored)
     }
 }

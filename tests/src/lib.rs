@@ -19,6 +19,7 @@ mod secrecy;
 mod seeds;
 mod services;
 mod sshd;
+mod standby;
 mod terminal;
 
 pub use cluster::{Cluster, IMAGE, machine_can};
@@ -34,4 +35,5 @@ pub use readme::commands;
 pub use seeds::seeds;
 pub use services::Task;
 pub use sshd::Laptop;
+pub use standby::Standby;
 pub use terminal::Terminal;

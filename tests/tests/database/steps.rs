@@ -24,6 +24,21 @@ pub enum Step {
     InterruptedMove(Kind, Victim),
     /// The database's host leaves the cluster, and joins as a new node.
     Rejoin,
+    Standby(StandbyStep),
+}
+
+/// What only a volume with a standby can go through.
+#[derive(Clone, Copy, Debug)]
+pub enum StandbyStep {
+    /// A power-off of the database's host, and a promotion. The standby's host may lose power too, before and after that.
+    HostLoss {
+        standby_reboots: bool,
+    },
+    /// A promotion must fail during this fault of the database's host, or else while its daemon is frozen. It is run again afterwards.
+    Unreachable(Option<Kind>),
+    Drain,
+    /// Converts the volume back and forth, each time with a fault of its host at a random moment.
+    InterruptedConversions(Kind),
 }
 
 /// Replaces the task. None of them waits for the old one to stop.
@@ -39,6 +54,7 @@ pub enum Operation {
 pub enum Victim {
     /// The host that has the database when the step begins, which is the source of a move.
     Database,
+    Standby,
     Leader,
     Managers,
     Destination,
@@ -47,9 +63,12 @@ pub enum Victim {
 }
 
 const LONG_STEPS: usize = 100;
+const KINDS: [Kind; 6] = [Kind::Kill, Kind::PowerOff, Kind::Freeze, Kind::Partition, Kind::Mute, Kind::Deaf];
+const OPERATIONS: [Operation; 4] =
+    [Operation::UpdateStopFirst, Operation::UpdateStartFirst, Operation::ScaleToZeroAndBack, Operation::RemoveAndCreate];
 
 /// Every step twice or more.
-pub fn long(random: &mut StdRng) -> Vec<Step> {
+pub fn long(round: fn(&mut StdRng) -> Vec<Step>, random: &mut StdRng) -> Vec<Step> {
     let mut steps = Vec::new();
     while steps.len() < LONG_STEPS {
         steps.extend(round(random));
@@ -72,10 +91,30 @@ pub fn short(random: &mut StdRng) -> Vec<Step> {
     steps
 }
 
-fn round(random: &mut StdRng) -> Vec<Step> {
-    const KINDS: [Kind; 6] = [Kind::Kill, Kind::PowerOff, Kind::Freeze, Kind::Partition, Kind::Mute, Kind::Deaf];
-    const OPERATIONS: [Operation; 4] =
-        [Operation::UpdateStopFirst, Operation::UpdateStartFirst, Operation::ScaleToZeroAndBack, Operation::RemoveAndCreate];
+/// A planned and an unplanned change of the primary.
+pub fn short_with_standby() -> Vec<Step> {
+    vec![Step::MoveAndPowerOff(Victim::Destination), Step::Standby(StandbyStep::HostLoss { standby_reboots: false })]
+}
+
+pub fn round_with_standby(random: &mut StdRng) -> Vec<Step> {
+    let mut steps = vec![Step::KillPostgres, Step::Rollback, Step::Move, Step::Standby(StandbyStep::Drain)];
+    steps.push(Step::Operate(*OPERATIONS.choose(random).unwrap()));
+    steps.extend([false, false, false, true].map(|standby_reboots| Step::Standby(StandbyStep::HostLoss { standby_reboots })));
+    steps.extend([None, KINDS[4..].choose(random).copied()].map(|fault| Step::Standby(StandbyStep::Unreachable(fault))));
+    steps.push(Step::Standby(StandbyStep::InterruptedConversions(*KINDS[..2].choose(random).unwrap())));
+    steps.extend(KINDS.map(|kind| Step::Fault(kind, Victim::Standby)));
+    steps.extend(KINDS.map(|kind| Step::Fault(kind, Victim::Database)));
+    steps.extend([Step::Fault(Kind::Kill, Victim::Leader), Step::Fault(Kind::PowerOff, Victim::Managers)]);
+    steps.extend([Victim::Database, Victim::Destination, Victim::Managers].map(Step::MoveAndPowerOff));
+    for victim in [Victim::Database, Victim::Destination] {
+        steps.extend([Kind::PowerOff, *KINDS.choose(random).unwrap()].map(|kind| Step::InterruptedMove(kind, victim)));
+    }
+    steps.push(Step::InterruptedMove(Kind::Kill, Victim::Leader));
+    steps.shuffle(random);
+    steps
+}
+
+pub fn round(random: &mut StdRng) -> Vec<Step> {
     let mut steps = vec![Step::KillPostgres, Step::Rollback, Step::DropMount, Step::Drain, Step::Drain, Step::Move, Step::Rejoin];
     steps.extend(OPERATIONS.map(Step::Operate));
     for victim in [Victim::Database, Victim::Leader, Victim::Managers] {

@@ -1,6 +1,9 @@
 //! Runs the steps against a cluster, with the commands that an operator has.
 
+mod standby;
+
 use std::{
+    collections::BTreeSet,
     thread,
     time::{Duration, Instant},
 };
@@ -23,7 +26,7 @@ pub const WRITER_HOST: &str = "h4";
 
 /// On SIGTERM PostgreSQL waits for its clients, so a task that is being stopped commits throughout its grace period.
 const TIMING: &str = "--stop-signal SIGTERM --stop-grace-period 1s --restart-delay 100ms --reschedule-after 1s --health-start-interval 300ms \
-    --update-monitor 1s --rollback-monitor 1s";
+    --stop-drain 200ms --update-monitor 1s --rollback-monitor 1s";
 const LONGEST_FAULT: Duration = Duration::from_secs(2);
 
 pub struct Trial<'a> {
@@ -36,6 +39,10 @@ pub struct Trial<'a> {
     commits: usize,
     /// How long the last undisturbed move took.
     move_time: Duration,
+    /// The host of the standby at the last check.
+    standby: Option<String>,
+    /// The commits that were after the recovery point of a promotion.
+    given_up: BTreeSet<u64>,
 }
 
 /// The hosts of a move. The source is that of the task.
@@ -59,7 +66,17 @@ impl<'a> Trial<'a> {
         h1.line("service exec --user postgres db.1 initdb --sync-only").unwrap();
         database.start_writer();
         let nemesis = Nemesis::new(&cluster.lab).unwrap();
-        let mut trial = Self { cluster, database, nemesis, servers, task, commits: 0, move_time: Duration::from_secs(3) };
+        let mut trial = Self {
+            cluster,
+            database,
+            nemesis,
+            servers,
+            task,
+            commits: 0,
+            move_time: Duration::from_secs(3),
+            standby: None,
+            given_up: BTreeSet::new(),
+        };
         trial.check("at the start");
         trial
     }
@@ -67,21 +84,26 @@ impl<'a> Trial<'a> {
     /// Waits until the cluster is whole and the writer commits, and checks the invariants.
     pub fn check(&mut self, when: &str) {
         self.servers.assert_each_was_alone_with_the_data(when);
-        self.commits = self.database.assert_no_commit_is_lost(when);
+        let began_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+        self.commits = self.database.assert_all_are_kept_but(&self.given_up, when);
         self.wait_until_whole();
+        if let Some(standby) = &mut self.standby {
+            *standby = self.cluster.rconctl("h1").wait_for_standby("data", began_ms).node;
+        }
         self.task = self.database.wait_for_task_after("");
         self.servers.assert_each_was_alone_with_the_data(when);
     }
 
     pub fn summary(&self) -> String {
-        format!("{} acknowledged commits, none lost; {} servers, one at a time", self.commits, self.servers.starts())
+        let (commits, lost, servers) = (self.commits, self.given_up.len(), self.servers.starts());
+        format!("{commits} acknowledged commits, {lost} lost after a recovery point and no other; {servers} servers, one at a time")
     }
 
     pub fn run(&mut self, step: Step, random: &mut StdRng) {
         let others: Vec<&str> = MANAGERS.into_iter().filter(|host| *host != self.task.node).collect();
         let route = Route { coordinator: MANAGERS.choose(random).unwrap(), destination: others.choose(random).unwrap() };
         let (manager, other) = (route.coordinator, route.destination);
-        println!("  the database is on {}; {route:?}", self.task.node);
+        println!("  the database is on {}, its standby on {:?}; {route:?}", self.task.node, self.standby);
         match step {
             Step::Fault(kind, victim) => self.during(kind, &self.hosts(victim, route), || pause(LONGEST_FAULT, random)),
             Step::Outage(kind, operation) => self.outage(kind, operation, other, random),
@@ -110,16 +132,13 @@ impl<'a> Trial<'a> {
             }
             Step::InterruptedMove(kind, victim) => self.interrupted_move(kind, victim, route, random),
             Step::Rejoin => self.rejoin(other),
+            Step::Standby(step) => self.run_with_standby(step, route, random),
         }
     }
 
     fn outage(&self, kind: Kind, operation: Option<Operation>, other: &str, random: &mut StdRng) {
         self.during(kind, std::slice::from_ref(&self.task.node), || {
-            eventually("the database's node is down", || {
-                let nodes = self.cluster.rconctl(other).nodes()?;
-                ensure!(nodes.iter().any(|node| node.name == self.task.node && node.status == "Down"), "{nodes:?}");
-                Ok(())
-            });
+            self.cluster.rconctl(other).wait_for_node(&self.task.node, "Down");
             operation.into_iter().for_each(|operation| self.operate(operation, other));
             // Time for a wrong decision.
             thread::park_timeout(Duration::from_secs(1));
@@ -207,6 +226,10 @@ impl<'a> Trial<'a> {
     fn assert_moved(&self, route: Route) {
         self.wait_until_whole();
         assert_eq!(self.database.wait_for_task_after(&self.task.id).node, route.destination);
+        if self.standby.is_some() {
+            // The source gives up its volume when it becomes the standby.
+            assert_eq!(self.cluster.rconctl("h1").wait_until_replicated("data").node, self.task.node);
+        }
         let has_it = |host: &&str| self.cluster.rconctl(host).line("volume ls --quiet").unwrap().lines().any(|name| name == "data");
         assert_eq!(MANAGERS.into_iter().filter(has_it).collect::<Vec<_>>(), [route.destination]);
     }
@@ -230,6 +253,7 @@ impl<'a> Trial<'a> {
     fn hosts(&self, victim: Victim, route: Route) -> Vec<String> {
         match victim {
             Victim::Database => vec![self.task.node.clone()],
+            Victim::Standby => vec![self.standby.clone().unwrap()],
             Victim::Leader => vec![eventually("there is a leader", || self.cluster.rconctl("h1").leader())],
             Victim::Managers => MANAGERS.map(str::to_owned).into(),
             Victim::Destination => vec![route.destination.to_owned()],

@@ -11,6 +11,7 @@ mod placement;
 mod protection;
 mod replacing;
 mod restores;
+mod standby;
 
 use anyhow::{Context, ensure};
 use rcon_tests::{Cluster, IMAGE, Rconctl, eventually, machine_can};
