@@ -3,7 +3,7 @@
 use rcon_lab::{Daemon, HostOptions, Nat, Pebble, Site, Workload};
 use rcon_tests::{Cluster, eventually, machine_can};
 
-use super::{application, backups, files, read, reference::assert_metrics_are_documented, script};
+use super::{application, backups, database, files, read, reference::assert_metrics_are_documented, script};
 
 const GETTING_STARTED: &str = "docs/getting-started.md";
 const LOST_HOST: &str = "docs/lost-host.md";
@@ -122,6 +122,7 @@ fn every_page_with_marked_blocks_is_run() {
         .filter(|page| {
             !FOR_ONE_NODE.contains(page)
                 && !application::PAGES.contains(page)
+                && *page != database::PAGE
                 && ![CDN, CERTIFICATES, GETTING_STARTED, HTTPS, LOST_HOST, NAT, NETWORK_POLICY, SERVICES, SERVICE_VOLUMES, backups::PAGE]
                     .contains(page)
         })

@@ -3,6 +3,7 @@
 
 mod application;
 mod backups;
+mod database;
 mod guides;
 mod links;
 mod reference;
