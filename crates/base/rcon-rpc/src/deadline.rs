@@ -63,6 +63,7 @@ pub fn of(path: &str) -> Option<Duration> {
         // Longer than the calls to the manager that these make, whose errors say more.
         "Swarm/ReadCluster" => Some(CONTAINER),
         "NodeVolumes/Create" => Some(CONTAINER),
+        "Standby/ReceiveSnapshot" => Some(VOLUME),
         path if path.starts_with("Networks/") || path.starts_with("Throughput/") => Some(CONTAINER),
         path if path.starts_with("Containers/") || path.starts_with("Volumes/") || path.starts_with("Files/") => Some(CONTAINER),
         _ => Some(USUAL),
