@@ -12,7 +12,8 @@ use rcon_tests::{Cluster, machine_can};
 
 use crate::intruders::{identity_of, on_h2};
 
-const PROTOS: [&str; 7] = [
+const PROTOS: [&str; 8] = [
+    include_str!("../../proto/rcon/v1/backups.proto"),
     include_str!("../../proto/rcon/v1/builds.proto"),
     include_str!("../../proto/rcon/v1/forward.proto"),
     include_str!("../../proto/rcon/v1/local.proto"),
@@ -23,7 +24,8 @@ const PROTOS: [&str; 7] = [
 ];
 
 /// What a manager may call. A worker may call none of these files' methods.
-const FOR_MANAGERS: [&str; 12] = [
+const FOR_MANAGERS: [&str; 13] = [
+    "Backups/Store",
     "Builds/",
     "Containers/",
     "PortForward/",

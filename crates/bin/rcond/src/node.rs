@@ -184,6 +184,8 @@ impl Node {
         let mut stopped = consensus.stopped();
         let mut manager = Manager::new(consensus, running.identity.clone(), &running.gates.manager);
         manager.observe(self.cluster_events.clone());
+        let nodes = self.for_members.containers.clone();
+        manager.back_up_to(Box::new(move |node, name, file| nodes.clone().store_backup(node, name, file)));
         let reachable = running.stop.child_token();
         let (channel, server) =
             rcon_rpc::in_process(running.identity.clone(), running.gates.routes(&self.for_members), reachable.clone().cancelled_owned());

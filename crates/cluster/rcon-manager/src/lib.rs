@@ -9,6 +9,7 @@ mod admission;
 pub mod assignments;
 pub mod authorise;
 mod authority;
+mod backups;
 mod ca_service;
 mod certificates;
 pub mod change;
@@ -49,6 +50,7 @@ mod tokens;
 mod transaction;
 mod version;
 
+pub use backups::StoreBackup;
 pub use initial::{Founded, Founding, initial_transaction};
 pub use manager::Manager;
 pub use observe::sample_metrics;

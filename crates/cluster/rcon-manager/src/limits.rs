@@ -174,3 +174,14 @@ pub const CERTIFICATE_PAUSE: (Duration, Duration) = (Duration::from_millis(250),
 pub const QUIET_SELF_CHECKS: u32 = 3;
 /// The longest that an order waits for the ingress nodes to apply its challenge.
 pub const CHALLENGE_APPLIED: Duration = Duration::from_secs(5);
+
+/// The nodes that store each automatic backup, including the leader.
+pub const BACKUP_COPIES: usize = 3;
+/// From a change to its backup, so that one backup covers a whole deploy.
+pub const BACKUP_DELAY_MS: u64 = 15_000;
+/// Added for each node, because recording a backup wakes every session.
+pub const BACKUP_DELAY_PER_NODE_MS: u64 = 100;
+/// The pause after a backup that failed or has too few copies.
+pub const BACKUP_RETRY_MS: u64 = 60_000;
+/// The longest error of a backup that is recorded; nodes supply parts of it.
+pub const BACKUP_ERROR_CHARS: usize = 1024;

@@ -82,12 +82,17 @@ impl Manager {
         self.work.spawn(rcon_spawn::boxed(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters))));
     }
 
+    /// Writes automatic backups through `store` whenever this manager leads. Call it once.
+    pub fn back_up_to(&mut self, store: crate::backups::StoreBackup) {
+        self.work.spawn(rcon_spawn::boxed(crate::backups::run(Arc::clone(&self.shared), store)));
+    }
+
     /// The metrics of services, routes and certificates as this manager has applied them, in Prometheus' text format.
     #[must_use]
     pub fn metrics(&self) -> String {
         let counters = self.counters.locked().clone();
         let state = self.state();
-        counters.text(&state) + &observe::route_metrics(&state, rcon_clock::now_ms())
+        counters.text(&state) + &observe::backup_metrics(&state) + &observe::route_metrics(&state, rcon_clock::now_ms())
     }
 
     /// The state as it is applied here.

@@ -60,7 +60,7 @@ use crate::{
     },
     operations::{
         BuildParts, BuildSettings, Builds, Containers, HostNetworks, ImageCollection, Images, Networks, Operations, SetLogFilter, System,
-        Volumes, caretaker::Caretaker, starter::Starter,
+        Volumes, backups::Backups, caretaker::Caretaker, starter::Starter,
     },
     peers::{
         blobs::{BlobsService, ClusterImages, ImageCopies},
@@ -347,6 +347,7 @@ impl Wiring {
             ),
             networks: Networks::new(host_networks, control),
             system: System {
+                backups: Backups::new(&options.data_dir),
                 version: options.version,
                 facts: self.facts.clone(),
                 data_dir: options.data_dir.clone(),

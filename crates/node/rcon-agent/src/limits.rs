@@ -80,7 +80,11 @@ pub const PORTS_A_CONTAINER: usize = 16_384;
 /// The largest set of assignments that is taken.
 pub const SET_BYTES: usize = 256 * 1024 * 1024;
 /// The largest backup of a cluster that is brought back.
-pub const BACKUP_BYTES: usize = 1 << 30;
+pub const BACKUP_BYTES: usize = rcon_proto::backups::MAX_BYTES;
+/// The disk space that storing a backup leaves free, for the Raft log.
+pub const BACKUP_HEADROOM_BYTES: u64 = 64 << 20;
+/// How long sending a backup to one node may take.
+pub const BACKUP_TRANSFER: Duration = Duration::from_secs(120);
 /// The largest ledger that is read back.
 pub const LEDGER_BYTES: u64 = SET_BYTES as u64;
 /// Events that are remembered.

@@ -26,7 +26,7 @@ fn view(state: &State) -> v1::GetClusterResponse {
     let cluster =
         state.cluster().map(|cluster| v1::Cluster { ca_key_pkcs8: Default::default(), unlock_key: Default::default(), ..cluster.clone() });
     v1::GetClusterResponse {
-        cluster,
+        cluster: cluster.map(crate::backups::settings::redact),
         architectures: rcon_planner::architectures(state).into_iter().map(str::to_owned).collect(),
         revision: state.revision().0,
         nodes: u32::try_from(state.node_count()).unwrap_or(u32::MAX),

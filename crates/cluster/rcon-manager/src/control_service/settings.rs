@@ -28,6 +28,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         let old = cluster(state)?;
         crate::version::require("cluster", asked.version, old.version)?;
         let mut new = changed(old, asked)?;
+        crate::backups::settings::update(state, &mut new, asked, rcon_clock::now_ms())?;
         crate::services::cluster_ports::check_cluster(state, old, &new)?;
         if !asked.force {
             crate::relays::check_no_worker_is_cut_off(state, old, &new)?;

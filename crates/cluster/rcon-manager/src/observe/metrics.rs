@@ -89,7 +89,9 @@ impl Counters {
 /// A page on which every metric appears, with zero values. The reference of metrics is generated from it.
 #[must_use]
 pub fn sample_metrics() -> String {
-    Counters::default().render(&[("", v1::ServiceView::default(), ServiceCounters::default())], 0) + &super::routes::sample()
+    Counters::default().render(&[("", v1::ServiceView::default(), ServiceCounters::default())], 0)
+        + &super::backups::text(&v1::BackupStatus::default())
+        + &super::routes::sample()
 }
 
 /// Each sample is what follows the name, and a value.

@@ -1,5 +1,6 @@
 //! What every manager tells operators about the cluster: events and Prometheus metrics. Both follow from the changes of the state.
 
+mod backups;
 mod events;
 mod metrics;
 mod routes;
@@ -38,6 +39,12 @@ pub async fn run(replica: Replica, events: broadcast::Sender<v1::HostEvent>, cou
         }
         before = changes.state;
     }
+}
+
+/// The metrics of automatic backups; none while they are off.
+pub fn backup_metrics(state: &State) -> String {
+    let cluster = state.cluster().filter(|cluster| cluster.backups.is_some());
+    cluster.and_then(|cluster| cluster.backup_status.as_ref()).map(backups::text).unwrap_or_default()
 }
 
 /// The metrics of routes and certificates.

@@ -1,5 +1,6 @@
 //! The gRPC services. Each is a thin adapter: it unwraps the request, calls [`Operations`], and turns a failure into a status.
 
+mod backups;
 mod builds;
 mod containers;
 mod files;
@@ -21,11 +22,11 @@ use std::sync::Arc;
 use rcon_rpc::{
     Routes,
     v1::{
-        builds_server::BuildsServer, containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
-        host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
-        networks_server::NetworksServer, node_prune_server::NodePruneServer, node_volumes_server::NodeVolumesServer,
-        port_forward_server::PortForwardServer, swarm_server::SwarmServer, system_server::SystemServer,
-        throughput_server::ThroughputServer, volumes_server::VolumesServer,
+        backups_server::BackupsServer, builds_server::BuildsServer, containers_server::ContainersServer,
+        disk_usage_server::DiskUsageServer, files_server::FilesServer, host_networks_server::HostNetworksServer,
+        images_server::ImagesServer, monitoring_server::MonitoringServer, networks_server::NetworksServer,
+        node_prune_server::NodePruneServer, node_volumes_server::NodeVolumesServer, port_forward_server::PortForwardServer,
+        swarm_server::SwarmServer, system_server::SystemServer, throughput_server::ThroughputServer, volumes_server::VolumesServer,
     },
 };
 
@@ -44,6 +45,7 @@ use crate::{
 pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
     let Operations { containers, images, builds, volumes, networks, system } = operations.clone();
     Routes::new(SystemServer::new(system::SystemService(system.clone())))
+        .add_service(BackupsServer::new(backups::BackupsService(system.backups.clone())))
         .add_service(Forwarding::new(DiskUsageServer::new(system::SystemService(system)), &peers))
         .add_service(Forwarding::new(NodePruneServer::new(node_prune::NodePruneService(operations.clone())), &peers))
         .add_service(SwarmServer::new(swarm::SwarmService::new(membership, volumes.clone())))

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
+use rcon_backup::BackupName;
 use rcon_proto::v1::{ConnectionData, OfferRequest, WatchOfferRequests};
 use rcon_rpc::{
     Caller, Named, Routes,
@@ -23,6 +24,7 @@ use rcon_rpc::{
         server::NamedService,
     },
     v1::{
+        backups_server::BackupsServer,
         builds_server::BuildsServer,
         containers_server::{self, ContainersServer},
         disk_usage_server::DiskUsageServer,
@@ -40,8 +42,8 @@ use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tracing::info;
 
 use super::{
-    builds::BuildsService, containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService,
-    node_prune::NodePruneService, port_forward::PortForwardService, system::SystemService,
+    backups::BackupsService, builds::BuildsService, containers::ContainersService, files::FilesService, images::ImagesService,
+    monitoring::MonitoringService, node_prune::NodePruneService, port_forward::PortForwardService, system::SystemService,
 };
 use crate::{
     observe::{doctor::ThroughputService, sample::Sampler},
@@ -58,6 +60,7 @@ const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";
 
 /// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
 const FOR_MANAGERS: &[&str] = &[
+    "/rcon.v1.Backups/Store",
     "/rcon.v1.Builds/",
     SAMPLE,
     "/rcon.v1.Containers/",
@@ -81,6 +84,7 @@ pub struct NodeContainersService(Arc<OnceLock<Parts>>);
 
 struct Parts {
     local: Routes,
+    backups: BackupsService,
     peers: Peers,
     proxy: Proxy,
     ledger: Arc<Ledger>,
@@ -93,6 +97,7 @@ impl NodeContainersService {
         routes
             .add_service(Named::<FilesServer<()>, _>::new(self.clone()))
             .add_service(Named::<ImagesServer<()>, _>::new(self.clone()))
+            .add_service(Named::<BackupsServer<()>, _>::new(self.clone()))
             .add_service(Named::<BuildsServer<()>, _>::new(self.clone()))
             .add_service(Named::<DiskUsageServer<()>, _>::new(self.clone()))
             .add_service(Named::<ThroughputServer<()>, _>::new(self.clone()))
@@ -105,17 +110,27 @@ impl NodeContainersService {
     }
 
     pub(crate) fn fill(&self, operations: &Operations, sampler: Sampler, peers: Peers, ledger: Arc<Ledger>) {
+        let backups = || BackupsService(operations.system.backups.clone());
         let local = Routes::new(ContainersServer::new(ContainersService(operations.containers.clone())))
             .add_service(FilesServer::new(FilesService(operations.containers.clone())))
             .add_service(PortForwardServer::new(PortForwardService(operations.containers.clone())))
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
             .add_service(NodePruneServer::new(NodePruneService(operations.clone())))
+            .add_service(BackupsServer::new(backups()))
             .add_service(BuildsServer::new(BuildsService(operations.builds.clone())))
             .add_service(ThroughputServer::new(ThroughputService(sampler.figures.clone())))
             .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.
-        let _ = self.0.set(Parts { local: local.prepare(), proxy: Proxy::new(peers.clone()), peers, ledger });
+        let _ = self.0.set(Parts { local: local.prepare(), backups: backups(), proxy: Proxy::new(peers.clone()), peers, ledger });
+    }
+
+    /// Stores an automatic backup on a node, for the manager in this process.
+    pub fn store_backup(self, node: NodeId, name: BackupName, file: rcon_proto::Bytes) -> BoxFuture<'static, Result<(), Failure>> {
+        Box::pin(async move {
+            let Parts { backups, peers, .. } = self.parts().map_err(rcon_rpc::status_to_failure)?;
+            backups.store_on(peers, node, name, file).await
+        })
     }
 
     fn parts(&self) -> Result<&Parts, Status> {

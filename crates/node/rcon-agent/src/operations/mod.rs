@@ -4,6 +4,7 @@
 //! validation, locking and events are the same for all of them. Nothing here knows the transport.
 
 mod archive;
+pub(crate) mod backups;
 mod build;
 pub(crate) mod caretaker;
 mod confinement;

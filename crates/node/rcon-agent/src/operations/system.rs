@@ -22,6 +22,8 @@ pub struct System {
     pub(crate) version: &'static str,
     /// What the host says of itself.
     pub(crate) facts: Facts,
+    /// The automatic backups that it stores.
+    pub(crate) backups: super::backups::Backups,
     /// Where everything is kept.
     pub(crate) data_dir: PathBuf,
     /// Its containers and images.
