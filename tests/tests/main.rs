@@ -9,6 +9,7 @@ mod authority;
 mod backups;
 mod builds;
 mod closed;
+mod cluster_backups;
 mod cluster_ports;
 mod combinations;
 mod compatibility;

@@ -44,6 +44,9 @@ fn provisioning_forms_and_extends_a_cluster_and_refuses_a_host_of_another() {
     let said = provision(two).unwrap();
     assert!(said.contains("Encrypted traffic is direct between root@10.99.0.11 and root@10.99.0.12."), "{said}");
     assert!(said.ends_with("The cluster is ready. The current context is `h1` (ssh://root@10.99.0.11)."));
+    let key = laptop.run("ls $HOME/.config/rcon/backup-*.key").unwrap();
+    assert!(said.contains(&format!("A new backup key is in {key}.")), "{said}");
+    assert!(laptop.run("rconctl swarm backup --status").unwrap().ends_with("Stored on: h1, h2"));
     assert_eq!(laptop.run("rconctl network ls -q --filter driver=overlay").unwrap(), "");
     let subnet = "rconctl network inspect --format '{{range .IPAM.Config}}{{.Subnet}}{{end}}' $(rconctl network create -d overlay first)";
     assert_eq!(laptop.run(subnet).unwrap(), "10.72.0.0/24");

@@ -22,17 +22,24 @@ const IMAGES: [(Workload, &str); 4] = [
 /// The shortest schedule is every minute.
 const SCHEDULE_DEADLINE: Duration = Duration::from_secs(150);
 
-/// Three hosts with the example in their working directory. Only h2 takes tasks, so it gets all volumes.
 fn cluster_with_s3() -> Option<Cluster> {
     let minio = Binaries::find().unwrap().directory().with_file_name("minio").join("bin/minio");
     if !minio.is_file() {
         eprintln!("SKIPPED: `{}` is not installed; `./dev test` does that with micromamba", minio.display());
         return None;
     }
+    let cluster = cluster_with_shop()?;
+    let on_h1 = |line: &str| script::shell(&cluster, "h1", line);
+    on_h1(&format!("HOME=$PWD {MINIO_SETTINGS} setsid {} server --address 10.99.0.11:9000 s3 >minio.log 2>&1 &", minio.display())).unwrap();
+    eventually("MinIO is ready", || on_h1(&format!("curl -fsS {S3}/minio/health/cluster")));
+    Some(cluster)
+}
+
+/// Three hosts with the example in their working directory. Only h2 takes tasks, so it gets all volumes.
+pub fn cluster_with_shop() -> Option<Cluster> {
     let images: Vec<WorkloadImage> = IMAGES.iter().map(|(workload, _)| workload.find_or_skip()).collect::<Option<_>>()?;
     let cluster = machine_can().then(|| Cluster::one_manager(3))?;
     let on_h1 = |line: &str| script::shell(&cluster, "h1", line);
-    on_h1(&format!("HOME=$PWD {MINIO_SETTINGS} setsid {} server --address 10.99.0.11:9000 s3 >minio.log 2>&1 &", minio.display())).unwrap();
     let example = fs::canonicalize(REPOSITORY).unwrap().join("deploy/shop");
     on_h1(&format!("cp -r {}/* . && echo secret >db_password && echo 'BACKUP_SCHEDULE=* * * * *' >.env", example.display())).unwrap();
     on_h1("rconctl node update --availability pause h1 && rconctl node update --availability pause h3").unwrap();
@@ -53,7 +60,6 @@ fn cluster_with_s3() -> Option<Cluster> {
         cluster.import_image(host);
         cluster.rconctl(host).line(&format!("tag {IMAGE} busybox:1.37")).unwrap();
     }
-    eventually("MinIO is ready", || on_h1(&format!("curl -fsS {S3}/minio/health/cluster")));
     Some(cluster)
 }
 

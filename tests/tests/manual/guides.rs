@@ -121,6 +121,7 @@ fn every_page_with_marked_blocks_is_run() {
     let forgotten: Vec<&str> = marked
         .filter(|page| {
             !FOR_ONE_NODE.contains(page)
+                && *page != super::cluster_backups::PAGE
                 && !application::PAGES.contains(page)
                 && *page != database::PAGE
                 && ![CDN, CERTIFICATES, GETTING_STARTED, HTTPS, LOST_HOST, NAT, NETWORK_POLICY, SERVICES, SERVICE_VOLUMES, backups::PAGE]

@@ -3,6 +3,7 @@
 
 mod application;
 mod backups;
+mod cluster_backups;
 mod database;
 mod guides;
 mod links;

@@ -171,7 +171,10 @@ fn a_locked_cluster_of_the_last_release_is_upgraded_under_load_and_a_failure_sto
     package("0.3.0", laptop.home());
     let newest = format!("--package rcon_0.3.0_*.deb {ALL}");
     let upgraded = || on_all(&debian, "cat /usr/share/rcon/version").iter().filter(|version| *version == "0.3.0").count();
+    let last_backup = || on_all(&debian, "ls /var/lib/rcond/backups/*_requested.age | tail -1");
+    let backup = last_backup();
     assert_refused_if_a_manager_stops_while_apt_runs(&debian, &laptop, &newest);
+    assert_ne!(last_backup(), backup, "the backup comes before any host is upgraded");
     assert_eq!(upgraded(), 0);
     provision(&laptop, &format!("--package rcon_0.2.0_*.deb {ALL}")).unwrap();
     on_all(&debian, "echo 'misspelt = 1' >>/etc/rcond/rcond.toml");

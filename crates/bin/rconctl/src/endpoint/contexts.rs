@@ -124,7 +124,7 @@ impl Contexts {
 }
 
 /// `$RCON_CONFIG`, `$XDG_CONFIG_HOME/rcon` or `~/.config/rcon`.
-fn directory() -> Option<PathBuf> {
+pub fn directory() -> Option<PathBuf> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let of_all_programs = || variable("XDG_CONFIG_HOME").or_else(|| Some(env::home_dir()?.join(".config")));
     variable("RCON_CONFIG").or_else(|| Some(of_all_programs()?.join("rcon")))

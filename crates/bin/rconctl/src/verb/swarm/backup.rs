@@ -6,11 +6,14 @@ use clap::Args as ClapArgs;
 use rcon_identity::lock;
 use rcon_proto::v1;
 
-use super::backup_key::{self, MAX_BACKUP_BYTES};
+use super::{
+    automatic_backups,
+    backup_key::{self, MAX_BACKUP_BYTES},
+};
 use crate::{
     archive::save_for,
     connect::{Agent, answer},
-    output::warnings,
+    output::{print, warnings},
     report::{Outcome, invalid},
 };
 
@@ -25,10 +28,28 @@ pub struct Args {
     /// Encrypt with the key in this file; a new key is written to it if it does not exist
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Make an automatic backup now, and wait until the nodes have stored it
+    #[arg(long, conflicts_with_all = ["output", "key_file", "status", "list"])]
+    now: bool,
+    /// Show the newest automatic backup, the nodes that have it, and the last error
+    #[arg(long, conflicts_with_all = ["output", "key_file", "list"])]
+    status: bool,
+    /// List the automatic backups that this host stores, the oldest first; needs no manager
+    #[arg(long, conflicts_with_all = ["output", "key_file"])]
+    list: bool,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if args.now {
+        return automatic_backups::show(agent, &automatic_backups::request(agent, None).await?).await;
+    }
+    if args.status {
+        return automatic_backups::status(agent).await;
+    }
+    if args.list {
+        return print(&automatic_backups::stored::list(agent).await?.iter().map(|name| name.to_string() + "\n").collect::<String>());
+    }
     let mut pieces = answer(agent.swarm().backup(v1::SwarmBackupRequest {})).await?;
     let mut backup = Vec::new();
     while let Some(piece) = pieces.message().await? {

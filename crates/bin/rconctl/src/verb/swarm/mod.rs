@@ -1,5 +1,6 @@
 //! `rconctl swarm`: creating, joining and leaving a cluster.
 
+mod automatic_backups;
 mod backup;
 mod backup_key;
 mod ca;
@@ -36,14 +37,14 @@ pub enum Swarm {
     /// Show, rotate or create join tokens
     JoinToken(join_token::Args),
     /// Update the cluster's settings
-    Update(update::Args),
+    Update(Box<update::Args>),
     /// Show or rotate the root CA
     Ca(ca::Args),
     /// Unlock this manager after a restart
     Unlock(unlock::Args),
     /// Show or rotate the unlock key
     UnlockKey(unlock_key::Args),
-    /// Back up the cluster's state to a file
+    /// Back up the cluster's state to a file, or manage its automatic backups
     Backup(backup::Args),
     /// Restore a cluster from a backup, with this host as its only manager
     Restore(restore::Args),
@@ -63,11 +64,11 @@ impl Swarm {
             Self::Leave(args) => leave::run(args, daemon.agent()?).await,
             Self::JoinToken(args) => join_token::run(args, daemon.agent()?).await,
             Self::Ca(args) => ca::run(args, daemon.agent()?).await,
-            Self::Update(args) => update::run(args, daemon.agent()?).await,
+            Self::Update(args) => Box::pin(update::run(*args, daemon.agent()?)).await,
             Self::Unlock(args) => unlock::run(args, daemon.agent()?).await,
             Self::UnlockKey(args) => unlock_key::run(args, daemon.agent()?).await,
-            Self::Backup(args) => backup::run(args, daemon.agent()?).await,
-            Self::Restore(args) => restore::run(args, daemon.agent()?).await,
+            Self::Backup(args) => Box::pin(backup::run(args, daemon.agent()?)).await,
+            Self::Restore(args) => Box::pin(restore::run(args, daemon.agent()?)).await,
             Self::Recover(args) => recover::run(args, daemon.agent()?).await,
             Self::RotateKeys(args) => rotate_keys::run(args, daemon.agent()?).await,
         }

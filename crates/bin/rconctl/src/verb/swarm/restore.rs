@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
+use rcon_backup::BackupName;
 use rcon_compat::text::id_text;
 use rcon_identity::lock;
 use rcon_proto::{
@@ -11,12 +12,14 @@ use rcon_proto::{
 };
 use rcon_rpc::tonic::Request;
 use rcon_types::id::NodeKind;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
-use super::backup_key::{self, MAX_BACKUP_BYTES};
+use super::{
+    automatic_backups::{key_file, stored},
+    backup_key::{self, MAX_BACKUP_BYTES},
+};
 use crate::{
-    archive::{Pieces, read},
+    archive::read,
+    clock,
     connect::{Agent, answer},
     output::line,
     report::{Outcome, Report, invalid},
@@ -30,9 +33,13 @@ const PIECE_BYTES: usize = 256 << 10;
 /// If this host has the address of a former manager, the other nodes reconnect automatically.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Backup file written by `rconctl swarm backup`, or - for standard input
-    file: String,
-    /// File with the key of a backup that was made with --key-file
+    /// Backup file, - for standard input, or the name of an automatic backup (default: the newest automatic one)
+    #[arg(required_unless_present = "key_file")]
+    file: Option<String>,
+    /// Also look for automatic backups on this surviving node, over ssh (repeatable)
+    #[arg(long, value_name = "[USER@]HOST[:PORT]", requires = "key_file")]
+    from: Vec<String>,
+    /// File with the key of automatic backups, or of a backup that was made with --key-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Address, DNS name or interface advertised to other nodes, with an optional :PORT (default 2377)
@@ -48,60 +55,60 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let mut pieces = read(&args.file).await?;
-    let mut first = pieces.recv().await.transpose()?.unwrap_or_default();
-    match (backup_key::is_encrypted(&first), &args.key_file) {
-        (false, None) => {}
-        (true, Some(key_file)) => first = decrypt(first, &mut pieces, key_file).await?,
-        (true, None) => return Err(invalid("the backup is encrypted: give its key with --key-file FILE")),
-        (false, Some(_)) => return Err(invalid("--key-file: this file was not made with `swarm backup --key-file`; omit the flag")),
-    }
-    let unlock_key = match (lock::is_sealed(&first), args.file.as_str()) {
+    let mut backup = Box::pin(load(&args, agent)).await?;
+    let unlock_key = match (lock::is_sealed(&backup), args.file.as_deref()) {
         (false, _) => String::new(),
-        (true, "-") => {
+        (true, Some("-")) => {
             return Err(invalid("the backup is locked, and its unlock key is read from standard input: give the backup as a file"));
         }
         (true, _) => super::unlock::ask_key("The backup is locked. Enter unlock key: ")?,
     };
     let Args { advertise_addr, listen_addr, data_path_addr, .. } = args;
     let head = v1::SwarmInitRequest { advertise_addr, listen_addr, data_path_addr, unlock_key, ..Default::default() };
-    let (sender, messages) = mpsc::channel(4);
-    let feeding = rcon_spawn::task(async move {
-        let mut part = Part::Head(head);
-        // A closed channel means that the agent has answered already: its answer says why.
-        while sender.send(v1::SwarmRestoreRequest { part: Some(part) }).await.is_ok() {
-            if !first.is_empty() {
-                part = Part::Data(first.split_to(first.len().min(PIECE_BYTES)));
-                continue;
-            }
-            part = match pieces.recv().await {
-                Some(piece) => Part::Data(piece?),
-                None => {
-                    let _ = sender.send(v1::SwarmRestoreRequest { part: Some(Part::Complete(true)) }).await;
-                    break;
-                }
-            };
-        }
-        Ok::<(), Report>(())
-    });
-    let restored = answer(agent.swarm().restore(Request::new(ReceiverStream::new(messages)))).await;
-    if let Ok(fed) = feeding.await {
-        fed?;
+    let mut parts = vec![Part::Head(head)];
+    while !backup.is_empty() {
+        parts.push(Part::Data(backup.split_to(backup.len().min(PIECE_BYTES))));
     }
+    parts.push(Part::Complete(true));
+    let messages: Vec<_> = parts.into_iter().map(|part| v1::SwarmRestoreRequest { part: Some(part) }).collect();
+    let restored = answer(agent.swarm().restore(Request::new(tokio_stream::iter(messages)))).await;
     line(format_args!(
         "Swarm restored: current node ({}) is its only manager.\n\nNodes that do not reconnect must leave and join again.",
         id_text::<NodeKind>(&restored?.node_id)
     ))
 }
 
-/// Reads the rest of an encrypted backup, and returns all of it decrypted.
-async fn decrypt(first: Bytes, rest: &mut Pieces, key_file: &Path) -> Result<Bytes, Report> {
-    let (key, mut stored) = (backup_key::read(key_file)?, first.to_vec());
-    while let Some(piece) = rest.recv().await.transpose()? {
-        if stored.len() + piece.len() > MAX_BACKUP_BYTES {
+/// The backup as a manager packed it.
+async fn load(args: &Args, agent: &Agent) -> Result<Bytes, Report> {
+    let key_path = || args.key_file.as_deref().ok_or_else(|| invalid("the backup is encrypted: give its key with --key-file FILE"));
+    let is_stored = |name: &str| !args.from.is_empty() || (name.parse::<BackupName>().is_ok() && !Path::new(name).exists());
+    let (name, backup) = match args.file.as_deref() {
+        Some(path) if !is_stored(path) => match read_whole(path).await? {
+            file if rcon_backup::is_automatic(&file) => {
+                rcon_backup::decrypt(&key_file::read(key_path()?)?, &file).map_err(|failure| failure.during("could not open the backup"))?
+            }
+            file if backup_key::is_encrypted(&file) => return backup_key::decrypt(&backup_key::read(key_path()?)?, &file).map(Bytes::from),
+            file if args.key_file.is_none() => return Ok(file.into()),
+            _ => {
+                let hint = "every automatic backup is encrypted: if this file is from a node's `backups` directory, do not restore it";
+                return Err(
+                    invalid("--key-file: this file was not made with `swarm backup --key-file`; omit the flag").with_hint(hint.to_owned())
+                );
+            }
+        },
+        name => stored::fetch(agent, &args.from, name, &key_file::read(key_path()?)?).await?,
+    };
+    line(format_args!("Restoring {name} ({}).", clock::age_text(u64::from(name.created_s) * 1000)))?;
+    Ok(backup.into())
+}
+
+async fn read_whole(path: &str) -> Result<Vec<u8>, Report> {
+    let (mut pieces, mut file) = (read(path).await?, Vec::new());
+    while let Some(piece) = pieces.recv().await.transpose()? {
+        if file.len() + piece.len() > MAX_BACKUP_BYTES {
             return Err(invalid("the file exceeds the backup size limit of 1 GiB"));
         }
-        stored.extend_from_slice(&piece);
+        file.extend_from_slice(&piece);
     }
-    backup_key::decrypt(&key, &stored).map(Bytes::from)
+    Ok(file)
 }

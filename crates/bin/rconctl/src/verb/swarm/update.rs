@@ -6,7 +6,11 @@ use clap::Args as ClapArgs;
 use rcon_proto::{Bytes, certificates::MAX_PEM_BYTES, v1};
 use rcon_types::text::{decode_lossy, read_bytes};
 
-use super::{certificate_life, fixed_settings, unlock_key::explained};
+use super::{
+    automatic_backups::{self, key_file},
+    certificate_life, fixed_settings,
+    unlock_key::explained,
+};
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
@@ -22,6 +26,9 @@ pub struct Args {
     /// Encrypt the managers' keys at rest: a restarted manager needs the unlock key
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     autolock: Option<bool>,
+    /// Back up the cluster automatically for the age key in this file, which is created if it does not exist ('' turns that off)
+    #[arg(long, value_name = "FILE")]
+    backup_key: Option<String>,
     /// Encrypt every new overlay network, unless it has the option encrypted=false
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     encrypt_overlays: Option<bool>,
@@ -113,6 +120,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         force: args.force,
         add_address_pools: pools,
         autolock: args.autolock,
+        backup_keys: backup_keys(args.backup_key.as_deref(), agent).await?,
         encrypt_overlays: args.encrypt_overlays,
         certificate_life_s: args.cert_expiry,
         task_history_limit: args.task_history_limit,
@@ -125,10 +133,28 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         let nodes = updated.behind.join(", ");
         warnings(&[format!("these nodes have not applied the change yet: {nodes}; `rconctl network inspect` there shows why")]);
     }
-    if updated.unlock_key.is_empty() {
-        return line("Swarm updated.");
+    let done = line("Swarm updated.")?;
+    if !updated.unlock_key.is_empty() {
+        line(explained(&updated.unlock_key))?;
     }
-    line(format_args!("Swarm updated.\n{}", explained(&updated.unlock_key)))
+    if args.backup_key.as_ref().is_some_and(|path| !path.is_empty()) {
+        automatic_backups::show(agent, &automatic_backups::wait(agent).await?).await?;
+    }
+    Ok(done)
+}
+
+/// What `--backup-key` asks for. No key is created for a cluster that cannot use it.
+async fn backup_keys(flag: Option<&str>, agent: &Agent) -> Result<Option<v1::BackupKeys>, Report> {
+    let Some(path) = flag.map(Path::new) else { return Ok(None) };
+    automatic_backups::require_support(agent).await?;
+    if path.as_os_str().is_empty() {
+        warnings(&["this turns automatic backups off".to_owned()]);
+        return Ok(Some(v1::BackupKeys::default()));
+    }
+    if key_file::create_if_missing(path)? {
+        line(key_file::advice(path))?;
+    }
+    key_file::for_managers(path).map(Some)
 }
 
 impl Args {

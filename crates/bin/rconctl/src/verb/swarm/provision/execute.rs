@@ -65,6 +65,7 @@ impl<'a> Executor<'a> {
         if !plan.is_partial && actions().any(|(host, _)| host.member.is_some_and(|member| member.role == Role::Manager)) {
             self.unlock_key = self.unlock_key().await.map_err(|failure| vec![failure.during("could not read the state of the cluster")])?;
         }
+        Box::pin(super::backups::before_upgrade(&self.managers, plan, hosts, self.progress)).await.map_err(|failure| vec![failure])?;
         for stage in &plan.stages {
             let work = stream::iter(stage).map(|(at, actions)| Box::pin(self.on_host(*at, &hosts[*at], actions)));
             all_or_failures(work.buffer_unordered(limits::AT_ONCE).collect().await)?;

@@ -1,5 +1,6 @@
 //! `rconctl swarm provision`: survey the hosts over ssh, let `rcon-provision` plan, execute, survey again to verify, and test the traffic.
 
+mod backups;
 mod context;
 mod execute;
 mod limits;
@@ -145,6 +146,7 @@ impl Provisioning<'_> {
         warnings(&tested.warnings);
         tested.failure.map_or(Ok(()), Err)?;
         Box::pin(context::verify(&context)).await?;
+        Box::pin(backups::turn_on(&self.managers(&now.plan))).await?;
         let state = if has_steps { "The cluster is ready" } else { "The cluster is up to date" };
         line(format_args!("{state}. The current context is `{}` ({}).", context.name, context.host))
     }
@@ -157,6 +159,9 @@ impl Provisioning<'_> {
             } else {
                 now.plan.warnings.push("managers and addresses may still change: prepared hosts first probe each other".to_owned());
             }
+        }
+        if now.cluster.is_ok() && Box::pin(backups::would_turn_on(&self.managers(&now.plan))).await {
+            now.plan.warnings.push("automatic backups are off, and will be turned on with a new key".to_owned());
         }
         let Survey { hosts, plan, .. } = &now;
         let context =
@@ -187,6 +192,10 @@ impl Provisioning<'_> {
         Box::pin(Executor::new(&self.sessions, &payloads, self.progress, plan).run(plan, hosts)).await.map_err(report_all)
     }
 
+    fn managers(&self, plan: &Plan) -> Managers<'_> {
+        Managers(plan.managers.iter().map(|at| &self.sessions[*at].agent).collect())
+    }
+
     fn payload_for(&self, host: &Host) -> &Payload {
         let package = self.request.package_for(host);
         self.payloads.iter().find(|payload| payload.package == *package).unwrap_or(&self.payloads[0])
@@ -203,7 +212,7 @@ impl Provisioning<'_> {
             self.progress.note("the traffic between the hosts was not tested, because their release is too old for that");
             return Ok(rcon_provision::Outcome::default());
         }
-        let managers = Managers(plan.managers.iter().map(|at| &self.sessions[*at].agent).collect());
+        let managers = self.managers(plan);
         let (test, cluster) = Box::pin(Tester { request: &self.request, sessions: &self.sessions, hosts, managers }.run(&cluster)).await?;
         Ok(test.outcome(&Topology::new(&self.request, hosts, Some(&cluster))))
     }
