@@ -27,6 +27,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-disk", &[]),
     ("rcon-backup", &["rcon-types", "rcon-proto"]),
     ("rcon-identity", &["rcon-types", "rcon-disk"]),
+    ("rcon-health", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-planner"]),
+    ("rcon-alerts", &["rcon-types", "rcon-proto", "rcon-health", "rcon-acme"]),
     ("rcon-acme", &["rcon-types", "rcon-proto"]),
     ("rcon-raft", &["rcon-types", "rcon-spawn", "rcon-disk", "rcon-state", "rcon-proto", "rcon-rpc", "rcon-identity"]),
     (
@@ -40,6 +42,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-planner",
             "rcon-raft",
             "rcon-acme",
+            "rcon-alerts",
+            "rcon-health",
             "rcon-identity",
             "rcon-proto",
             "rcon-rules",
@@ -112,7 +116,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("rcon-docker", &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-build", "rcon-rpc", "rcon-agent"]),
-    ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-planner", "rcon-rpc"]),
+    ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-health", "rcon-rpc"]),
     ("rcond", &["*"]),
     (
         "rconctl",
@@ -157,7 +161,7 @@ const ALONE: &[(&[&str], &[&str])] = &[
     // The proxy makes a self-signed certificate for hosts that await their first order.
     (&["rcgen"], &["rcon-identity", "rcon-image", "rcon-ingress", "rcon-acme"]),
     (&["openraft*", "raft-log"], &["rcon-raft"]),
-    (&["reqwest"], &["rcon-image", "rcon-acme"]),
+    (&["reqwest"], &["rcon-image", "rcon-acme", "rcon-alerts"]),
     (&["instant-acme"], &["rcon-acme"]),
     (&["zstd"], &["rcon-image"]),
     // The caller's side of `rconctl cp` is packed and unpacked as the caller. The lab reads images without the code under test.
@@ -189,6 +193,7 @@ const PURE: &[&str] = &[
     "rcon-build",
     "rcon-state",
     "rcon-planner",
+    "rcon-health",
     "rcon-oci",
     "rcon-cdi",
     "rcon-expand",

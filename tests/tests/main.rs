@@ -2,6 +2,7 @@
 
 mod address_sets;
 mod addresses;
+mod alerts;
 mod apps;
 mod architecture;
 mod arguments;

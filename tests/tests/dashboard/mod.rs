@@ -114,6 +114,7 @@ fn deploy(cluster: &Cluster, browser: &Browser<'_>) {
         browser.count(&format!("[data-node={host}] .chip.is-good"), 1);
     }
     browser.see(".figure", "Leader h1");
+    browser.wait(".meter.disk", |disks| disks.len() == 3 && disks.iter().all(|disk| disk.contains("B free")));
     browser.wait(".meter b", |loads| loads.len() == 6 && loads.iter().all(|load| load.ends_with('%')));
     browser.see("[data-node=h2] .facts", HOSTILE);
     browser.count("#injected, main img", 0);

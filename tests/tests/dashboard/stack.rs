@@ -49,6 +49,16 @@ fn a_stack_shows_its_urls_and_why_its_services_fail() {
     h1.line("service scale -d db=0").unwrap();
     browser.press("4");
     browser.see(".attribute", "update completed → none");
+
+    for version in [1, 2] {
+        let file = format!("services: {{idle: {{image: {IMAGE}, command: echo {version}, deploy: {{replicas: 0}}}}}}");
+        let deploy = format!("echo '{file}' | rconctl stack deploy --detach --resolve-image never -c - blog");
+        cluster.lab.run("h1", &["sh", "-c", &deploy]).unwrap().success().unwrap();
+    }
+    h1.line("stack rollback --detach blog").unwrap();
+    browser.open(&format!("{SITE}/#/stacks/blog"));
+    browser.wait("[aria-label=Deploys] td.strong", |actions| actions == ["Rollback", "Deploy", "Deploy"]);
+    browser.see("[aria-label=Deploys] tbody tr:first-child", "blog_idle");
     assert_eq!(browser.errors(), [""; 0]);
     dashboard.stop();
 }

@@ -12,7 +12,9 @@ use rcon_image::{Transfers, Unpacker};
 use rcon_net::HostNet;
 use rcon_rpc::{
     LocalSocket, Named,
-    v1::{certificates_server::CertificatesServer, control_server::ControlServer, secrets_server::SecretsServer},
+    v1::{
+        alerts_server::AlertsServer, certificates_server::CertificatesServer, control_server::ControlServer, secrets_server::SecretsServer,
+    },
 };
 use rcon_types::Failure;
 use tokio_util::sync::CancellationToken;
@@ -116,6 +118,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let routes = agent
         .routes()
         .add_service(ControlServer::new(control))
+        .add_service(Named::<AlertsServer<()>, _>::new(services.clone()))
         .add_service(Named::<SecretsServer<()>, _>::new(services.clone()))
         .add_service(Named::<CertificatesServer<()>, _>::new(services.clone()))
         .add_service(services);

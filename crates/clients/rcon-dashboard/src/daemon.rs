@@ -2,7 +2,8 @@
 
 use std::{sync::Mutex, time::Duration};
 
-use rcon_proto::v1;
+use rcon_health::safeguards::Safeguards;
+use rcon_proto::{alerts::ALERTS_LEVEL, v1};
 use rcon_rpc::{
     Channel,
     batches::collect,
@@ -10,8 +11,8 @@ use rcon_rpc::{
     status_to_failure,
     tonic::{Response, Status, Streaming},
     v1::{
-        certificates_client::CertificatesClient, containers_client::ContainersClient, control_client::ControlClient,
-        denials_client::DenialsClient, disk_usage_client::DiskUsageClient, doctor_client::DoctorClient,
+        alerts_client::AlertsClient, certificates_client::CertificatesClient, containers_client::ContainersClient,
+        control_client::ControlClient, denials_client::DenialsClient, disk_usage_client::DiskUsageClient, doctor_client::DoctorClient,
         monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
@@ -89,6 +90,25 @@ impl Daemon {
 
     pub async fn certificates(&self) -> Result<Vec<v1::CertificateView>, Failure> {
         Ok(unless_too_old(collect(CertificatesClient::new(self.channel()).list(v1::ListCertificatesRequest {})).await)?.certificates)
+    }
+
+    /// The status of standbys, backups and alerts, which came with one feature level.
+    pub async fn safeguards(&self) -> Result<Safeguards, Failure> {
+        let request = v1::GetClusterRequest { stale: true };
+        let cluster = within(limits::ANSWER_TIMEOUT, ControlClient::new(self.channel()).get_cluster(request)).await?.into_inner().cluster;
+        if cluster.as_ref().is_none_or(|cluster| cluster.feature_level < ALERTS_LEVEL) {
+            return Ok(Safeguards::default());
+        }
+        let alerts = unless_too_old(AlertsClient::new(self.channel()).get(v1::GetAlertsRequest {}).await.map(Response::into_inner))?;
+        let listed =
+            unless_too_old(collect(ServicesClient::new(self.channel()).list_volumes(v1::ListRecordedVolumesRequest::default())).await)?;
+        let standbys = listed.volumes.into_iter().filter_map(|volume| volume.replication).collect();
+        Ok(Safeguards::new(cluster.as_ref(), standbys, alerts, rcon_clock::now_ms()))
+    }
+
+    pub async fn stack_history(&self, stack: &str) -> Result<v1::StackHistory, Failure> {
+        let request = v1::GetStackHistoryRequest { stack: stack.to_owned() };
+        unless_too_old(ServicesClient::new(self.channel()).get_stack_history(request).await.map(Response::into_inner))
     }
 
     pub async fn endpoints(&self, network: String) -> Result<Vec<v1::Endpoint>, Failure> {

@@ -2,8 +2,8 @@
 //!
 //! In: a gRPC channel to one daemon. Out: the embedded page (`web/`), and server-sent events with what it shows.
 //!
-//! `watch` polls the daemon for as long as the command runs. `model` turns the answers into the page's data and finds what is wrong; it
-//! is pure. `stream` sends that data to each browser, with what only an open view needs: logs and link statistics. `server` has the
+//! `watch` polls the daemon for as long as the command runs. `model` turns the answers into the page's data with `rcon-health`; both
+//! are pure. `stream` sends that data to each browser, with what only an open view needs: logs and link statistics. `server` has the
 //! routes, and `access` decides who may use them. No route changes the cluster.
 //!
 //! [`Health`] reads the same problems once, for `rconctl status`.

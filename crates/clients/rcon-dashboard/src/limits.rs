@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use rcon_health::limits::SAMPLE_MISSES;
+
 /// Open connections of all clients. A browser has up to six.
 pub const CONNECTIONS: usize = 128;
 /// A connection is closed when the headers of its next request take longer, or are larger.
@@ -25,6 +27,8 @@ pub const POLL: Duration = Duration::from_millis(250);
 pub const MAX_POLL: Duration = Duration::from_secs(2);
 /// How often what changes without a revision is read: reachability of managers, and the states of starting tasks.
 pub const REFRESH: Duration = Duration::from_millis(700);
+/// How often the status of standbys, backups and alerts is read, and the history of an open stack.
+pub const SLOW_REFRESH: Duration = Duration::from_secs(3);
 /// A daemon or a quorum that takes longer is shown as lost.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// The shortest and the longest wait before a failed call is made again.
@@ -36,20 +40,14 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 pub const SAMPLE_SPACING: Duration = Duration::from_millis(25);
 /// How long a node may take for a sample.
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Unanswered samples in a row that make a problem. The first few may be a node that is about to be declared down.
-pub const SAMPLE_MISSES: u32 = 3;
 /// The pause between two checks for nodes without a path to each other.
 pub const PATH_INTERVAL: Duration = Duration::from_secs(5);
 /// Failed checks in a row after which the paths are reported as unknown.
 pub const PATH_FAILURES: u32 = 2;
 /// How often a node's standalone containers are listed while a page is open. The node logs each call.
 pub const STANDALONE_INTERVAL: Duration = Duration::from_secs(10);
-/// Standalone containers that are shown of each node.
-pub const STANDALONE_CONTAINERS: usize = 100;
 /// Calls at once, to nodes or for networks.
 pub const FAN_OUT: usize = 32;
-/// How far back the plots of a service go.
-pub const HISTORY_MS: u64 = 15 * 60 * 1000;
 /// Up to this many nodes, all links are measured. Each node connects to each peer for that, so above it only the selected node does.
 pub const FULL_MESH_NODES: usize = 12;
 
@@ -80,7 +78,6 @@ pub const LOG_LINE_BYTES: usize = 4096;
 pub const LOG_INTERVAL: Duration = Duration::from_millis(250);
 pub const LOG_BATCH: usize = 1000;
 
-/// Problems that get the last line of their task's log, the lines that are searched for one that is not blank, and where it is cut.
+/// Problems that get the last line of their task's log, and the lines that are searched for one that is not blank.
 pub const LAST_LINES: usize = 32;
 pub const LAST_LINE_TAIL: u64 = 5;
-pub const LAST_LINE_BYTES: usize = 300;

@@ -70,6 +70,7 @@ impl Server {
             .route("/api/cluster", get(cluster))
             .route("/api/services/{service}", get(service))
             .route("/api/services/{service}/{task}", get(service))
+            .route("/api/stacks/{stack}", get(stack))
             .route("/api/network", get(network))
             .route("/api/network/{node}", get(network))
             .route("/api/storage", get(storage))
@@ -138,6 +139,10 @@ async fn cluster(State(server): Shared) -> Response {
 
 async fn service(State(server): Shared, Path(selection): Path<stream::service::Selection>) -> Response {
     server.stream(|hub, browser| stream::service::feed(hub, browser, selection))
+}
+
+async fn stack(State(server): Shared, Path(stack): Path<String>) -> Response {
+    server.stream(|hub, browser| stream::stack::feed(hub, browser, stack))
 }
 
 async fn network(State(server): Shared, node: Option<Path<String>>) -> Response {

@@ -77,8 +77,9 @@ export function containerState({ id, state, health, exitCode }, problems) {
 }
 
 /** @param {Volume} volume @param {Index} cluster @returns {State} */
-export function volumeState({ condition, slots, containers }, cluster) {
+export function volumeState({ condition, slots, containers, standby }, cluster) {
   if (cluster.outdated) return UNKNOWN_STATE;
+  if (standby) return { word: condition, tone: standby.healthy ? "good" : "warn" };
   const isClaimed = slots.some((slot) => serviceOfSlot(slot, cluster));
   if (condition) return { word: condition, tone: isClaimed && !condition.startsWith("moving") ? "bad" : "warn" };
   return containers.length > 0 ? { word: "in use", tone: "good" } : { word: isClaimed ? "claimed" : "unused", tone: "plain" };

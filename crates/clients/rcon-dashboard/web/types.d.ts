@@ -124,7 +124,7 @@ interface Certificate {
 
 interface Problem {
   severity: "error" | "warning";
-  kind: "quorum" | "node" | "path" | "tasks" | "pending" | "update" | "route" | "container";
+  kind: "quorum" | "node" | "path" | "tasks" | "pending" | "update" | "route" | "container" | "standby" | "backup" | "alert";
   nodes: string[];
   service: string | null;
   container: string | null;
@@ -135,7 +135,10 @@ interface Problem {
 }
 
 interface Usage {
-  nodes: Record<string, { cpu: number | null; memory: number | null; error: string } | undefined>;
+  nodes: Record<
+    string,
+    { cpu: number | null; memory: number | null; disk: number | null; diskFreeBytes: number | null; error: string } | undefined
+  >;
   containers: Record<string, { node: string; name: string; cpu: number | null; memoryBytes: number } | undefined>;
   standalone: Record<string, { containers: StandaloneContainer[]; omitted: number; error: string } | undefined>;
 }
@@ -217,6 +220,14 @@ interface Volume {
   slots: string[];
   containers: string[];
   condition: string;
+  standby: { recoveryPointMs: number | null; healthy: boolean } | null;
+}
+
+interface Deploy {
+  timeMs: number;
+  rollback: boolean;
+  changed: { names: string[]; total: number };
+  removed: { names: string[]; total: number };
 }
 
 interface Volumes {

@@ -137,7 +137,8 @@ impl From<instant_acme::Error> for AcmeError {
     }
 }
 
-pub(crate) fn root_cause(mut error: &(dyn Error + 'static)) -> String {
+/// The text of the innermost error.
+pub fn root_cause(mut error: &(dyn Error + 'static)) -> String {
     while let Some(source) = error.source() {
         error = source;
     }

@@ -109,6 +109,16 @@ pub(crate) fn builder(tls: ClientConfig) -> ClientBuilder {
     Client::builder().user_agent(concat!("rcon/", env!("CARGO_PKG_VERSION"))).tls_backend_preconfigured(tls).redirect(Policy::none())
 }
 
+/// A client for a manager's other requests. It trusts the host's root certificates, and follows no redirect.
+///
+/// # Errors
+/// When TLS cannot be set up.
+pub fn web_client(timeout: Duration) -> Result<Client, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    builder(tls(roots).map_err(|error| error.to_string())?).timeout(timeout).build().map_err(|error| root_cause(&error))
+}
+
 /// `None` if it has more than `limit` bytes.
 pub(crate) async fn read_body(response: &mut reqwest::Response, limit: usize) -> Result<Option<Vec<u8>>, reqwest::Error> {
     let mut body = Vec::new();
@@ -122,7 +132,7 @@ pub(crate) async fn read_body(response: &mut reqwest::Response, limit: usize) ->
 }
 
 /// Seconds, or a date by the server's clock (RFC 9110, section 10.2.3).
-pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let value = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let date = |text: &str| OffsetDateTime::parse(text, &Rfc2822).ok();
     value.parse().ok().map(Duration::from_secs).or_else(|| {

@@ -20,7 +20,8 @@ pub mod verdict;
 
 pub use bundle::{Bundle, public_part};
 pub use ca::{Account, Ca, RenewalWindow};
-pub use error::{AcmeError, Consequence};
+pub use error::{AcmeError, Consequence, root_cause};
+pub use http::{retry_after, web_client};
 pub use key::{new_account_key, new_certificate_key};
 pub use order::{Order, Progress};
 pub use pem_file::read_roots;

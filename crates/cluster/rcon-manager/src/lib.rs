@@ -6,6 +6,7 @@
 //! host: that is the agent's, which it meets only through `proto/`.
 
 mod admission;
+mod alerts;
 pub mod assignments;
 pub mod authorise;
 mod authority;

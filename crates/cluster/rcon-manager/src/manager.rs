@@ -8,9 +8,9 @@ use rcon_raft::{Consensus, RaftGate};
 use rcon_rpc::{
     Routes,
     v1::{
-        certificate_authority_server::CertificateAuthorityServer, certificates_server::CertificatesServer, control_server::ControlServer,
-        node_session_server::NodeSessionServer, secrets_server::SecretsServer, services_server::ServicesServer,
-        session_reports_server::SessionReportsServer,
+        alerts_server::AlertsServer, certificate_authority_server::CertificateAuthorityServer, certificates_server::CertificatesServer,
+        control_server::ControlServer, node_session_server::NodeSessionServer, secrets_server::SecretsServer,
+        services_server::ServicesServer, session_reports_server::SessionReportsServer,
     },
 };
 use rcon_state::State;
@@ -18,6 +18,7 @@ use rcon_types::MutexExt;
 use tokio::{sync::broadcast, task::JoinSet};
 
 use crate::{
+    alerts::AlertsApi,
     ca_service::AuthorityService,
     certificates::CertificatesApi,
     control_service::ControlService,
@@ -44,11 +45,12 @@ impl ManagerGate {
             .add_service(raft.service())
     }
 
-    /// What managers serve on the unix socket: `Control`, `Services`, `Secrets` and `Certificates`.
+    /// What managers serve on the unix socket: `Control`, `Services`, `Alerts`, `Secrets` and `Certificates`.
     #[must_use]
     pub fn local_routes(&self) -> Routes {
         Routes::new(ControlServer::new(ControlService::new(self.clone())))
             .add_service(ServicesServer::new(ServicesApi { gate: self.clone() }))
+            .add_service(AlertsServer::new(AlertsApi { gate: self.clone() }))
             .add_service(SecretsServer::new(SecretsApi { gate: self.clone() }))
             .add_service(CertificatesServer::new(CertificatesApi { gate: self.clone() }))
     }

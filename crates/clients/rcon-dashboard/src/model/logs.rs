@@ -2,9 +2,10 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
 };
 
+pub use rcon_health::last_line::{LastLine, LastLines};
 use rcon_proto::v1;
 use serde::Serialize;
 
@@ -49,32 +50,6 @@ impl Line {
     }
 }
 
-/// By the name of the service, so that a crash loop keeps its line until that of the next task is read.
-pub type LastLines = BTreeMap<String, LastLine>;
-
-/// The end of a failed task's log.
-#[derive(Debug, Clone, Default)]
-pub struct LastLine {
-    /// The task's id.
-    pub task: String,
-    pub text: String,
-}
-
-impl LastLine {
-    /// Takes the next line of the log, shortened and without colour codes, unless it is blank.
-    pub fn push(&mut self, line: &[u8]) {
-        let line = String::from_utf8_lossy(line);
-        let mut parts = line.split("\x1b[");
-        let mut plain = parts.next().unwrap_or_default().to_owned();
-        plain.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m').unwrap_or(part)));
-        let plain = plain.trim();
-        let (shown, rest) = plain.split_at(plain.floor_char_boundary(limits::LAST_LINE_BYTES));
-        if !shown.is_empty() {
-            self.text = format!("{shown}{}", if rest.is_empty() { "" } else { "…" });
-        }
-    }
-}
-
 /// Adds a line to a batch. A task that writes faster than anybody reads must not delay the newest lines, so the oldest are dropped.
 pub fn keep_newest(batch: &mut VecDeque<Line>, line: Line) {
     if batch.len() == limits::LOG_BATCH {
@@ -96,17 +71,6 @@ mod tests {
         let mut batch = VecDeque::new();
         (0..limits::LOG_BATCH + 2).for_each(|number| keep_newest(&mut batch, line(number.to_string().into_bytes())));
         assert_eq!((batch.len(), batch[0].text.as_str()), (limits::LOG_BATCH, "2"));
-    }
-
-    #[test]
-    fn the_last_line_is_short_plain_and_not_blank() {
-        let mut last = LastLine::default();
-        for line in ["starting\n", "\x1b[1;31mno database\x1b[0m\r\n", "\x1b[0m \n"] {
-            last.push(line.as_bytes());
-        }
-        assert_eq!(last.text, "no database");
-        last.push(format!("x{}", "é".repeat(limits::LAST_LINE_BYTES)).as_bytes());
-        assert!(last.text.ends_with("é…") && last.text.len() <= limits::LAST_LINE_BYTES + "…".len());
     }
 
     #[test]

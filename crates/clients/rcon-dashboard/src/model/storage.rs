@@ -33,6 +33,15 @@ struct Volume {
     containers: Vec<String>,
     /// Why slots cannot mount it.
     condition: String,
+    /// Set if this row is the standby of a volume.
+    standby: Option<Standby>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Standby {
+    recovery_point_ms: Option<u64>,
+    healthy: bool,
 }
 
 impl Volumes {
@@ -53,6 +62,10 @@ impl Volumes {
             slots: view.slots,
             containers: view.users,
             condition: view.condition,
+            standby: view
+                .replication
+                .filter(|_| view.is_standby)
+                .map(|found| Standby { recovery_point_ms: found.recovery_point_ms, healthy: found.problem.is_empty() }),
         };
         let omitted = volumes.len().saturating_sub(limits::VOLUMES);
         Self { volumes: volumes.into_iter().take(limits::VOLUMES).map(volume).collect(), omitted, warnings }

@@ -5,6 +5,7 @@ mod logs;
 pub mod network;
 mod policy;
 pub mod service;
+pub mod stack;
 pub mod storage;
 
 use std::convert::Infallible;

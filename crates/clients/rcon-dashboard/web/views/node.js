@@ -15,7 +15,7 @@ import { VolumeList } from "./volumes.js";
 function figures(node, usage, disk, listed) {
   const load = usage.nodes[node.id];
   const measured = disk?.error === "" ? disk : null;
-  const sizes = listed?.volumes.map((volume) => volume.sizeBytes) ?? [];
+  const sizes = listed?.volumes.filter((volume) => !volume.standby).map((volume) => volume.sizeBytes) ?? [];
   const isComplete = measured && listed?.omitted === 0 && !sizes.includes(null);
   const volumeBytes = isComplete ? bytes(sum(sizes) ?? 0) : UNKNOWN;
   const parts = measured && `Images ${bytes(measured.imageBytes)} · containers ${bytes(measured.containerBytes)}`;
@@ -36,7 +36,8 @@ function Details(props) {
   const [disk, setDisk] = useState(/** @type {Disk | null} */ (null));
   useStream(`/api/storage/${node.id}`, { volumes: setListed, disk: setDisk });
   const own = problems.filter((problem) => problem.nodes.includes(node.id));
-  const loadError = usage.nodes[node.id]?.error;
+  const load = usage.nodes[node.id];
+  const loadError = load?.error;
   const errors = [loadError && `The load is unknown: ${loadError}`, disk?.error && `The disk usage is unknown: ${disk.error}`];
   return h(
     Fragment,
@@ -50,6 +51,7 @@ function Details(props) {
         ["ID", node.id],
         ["Address", node.address],
         ["Version", node.version],
+        ["Disk", load?.disk != null && `${bytes(load.diskFreeBytes)} free, ${percent(load.disk)} used`],
         [node.down ? "Went down" : "Came up", node.sinceMs > 0 && !cluster.outdated && ago(node.sinceMs)],
         ["Labels", pairs(node.labels).join(", ")],
       ]),

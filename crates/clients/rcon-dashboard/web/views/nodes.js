@@ -1,7 +1,7 @@
 // The nodes with their load and tasks: as cards, or as tiles where there are many.
 
 import { badge, bar, empty, nodeName, section, select } from "../components.js";
-import { ago, bytes, count, pairs, percent, reported, sentence } from "../format.js";
+import { ago, bytes, count, pairs, percent, reported, sentence, UNKNOWN } from "../format.js";
 import { byName, groupBy, hue, matches, nodeLink, serviceLink } from "../model.js";
 import { containerState, nodeState, serviceState, taskState, worstFirst } from "../states.js";
 import { useState } from "../vendor/hooks.js";
@@ -34,6 +34,12 @@ function meter(label, share, whole) {
     bar(share ?? 0, tone),
     h("b", null, percent(share)),
   );
+}
+
+/** @param {number | null | undefined} share The part in use. @param {number | null | undefined} freeBytes */
+function diskSpace(share, freeBytes) {
+  const text = share == null ? UNKNOWN : `${bytes(freeBytes)} free, ${percent(share)} used`;
+  return h("div", { class: "meter disk" }, h("span", null, "Disk"), h("span", null, text));
 }
 
 /** The tasks of a crash loop also run for moments. @param {Task} task @param {Index} cluster */
@@ -86,7 +92,11 @@ function card(node, { cluster, usage, problems }) {
   );
   const load = usage.nodes[node.id];
   const tasks = cluster.tasksOfNode.get(node.id) ?? [];
-  const meters = [meter("CPU", load?.cpu, count(node.cpus, "CPU")), meter("Memory", load?.memory, bytes(node.memoryBytes))];
+  const meters = [
+    meter("CPU", load?.cpu, count(node.cpus, "CPU")),
+    meter("Memory", load?.memory, bytes(node.memoryBytes)),
+    diskSpace(load?.disk, load?.diskFreeBytes),
+  ];
   const silence = node.down
     ? `No heartbeat${node.sinceMs ? `; went down ${ago(node.sinceMs)}` : ""}`
     : load?.error && `No load data: ${reported(load.error)}`;

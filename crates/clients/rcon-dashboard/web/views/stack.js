@@ -1,9 +1,11 @@
-// One stack: its URLs, its problems, its services, and when each was last changed.
+// One stack: its URLs, its problems, its services, its deploys, and when each service was last changed.
 
+import { useStream } from "../api.js";
 import { cell, empty, facts, Problems, section, table, urls, usePaged } from "../components.js";
 import { ago, image, reported, sentence, UNKNOWN } from "../format.js";
 import { matches, serviceLink, stackOf } from "../model.js";
 import { LINKS } from "../service/settings.js";
+import { useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { Services } from "./services.js";
 
@@ -20,6 +22,28 @@ function changeRow(service) {
     cell("mono wide", image(service.image)),
     cell("fill", update ? sentence(reported(update.message || update.state)) : UNKNOWN),
   );
+}
+
+/** @param {Deploy["changed"]} services */
+function listed({ names, total }) {
+  return total > names.length ? `${names.join(", ")} and ${total - names.length} more` : names.join(", ") || UNKNOWN;
+}
+
+/** @param {{ name: string }} props */
+function Deploys({ name }) {
+  const [deploys, setDeploys] = useState(/** @type {Deploy[]} */ ([]));
+  useStream(`/api/stacks/${name}`, { deploys: setDeploys });
+  const rows = deploys.map(({ timeMs, rollback, changed, removed }) =>
+    h(
+      "tr",
+      null,
+      cell("muted nowrap", h("time", { title: new Date(timeMs).toString() }, ago(timeMs))),
+      cell("strong", rollback ? "Rollback" : "Deploy"),
+      cell("name", listed(changed)),
+      cell("name", listed(removed)),
+    ),
+  );
+  return rows.length > 0 ? section("Deploys", null, table(["Started", "Action", "Created or updated", "Removed"], rows)) : null;
 }
 
 /** @param {ViewProps & { name: string }} props `name`: as it is in the address. */
@@ -39,6 +63,7 @@ export function StackView(props) {
     h("header", { class: "service-header" }, h("h1", null, `Stack ${stackOf(services[0])}`), facts([["URLs", urls(routes, LINKS)]])),
     own.length > 0 && h(Problems, { problems: own, linked: true }),
     h(Services, { ...props, only: services }),
+    h(Deploys, { name, key: name }),
     shown.length > 0 && section("Latest changes", null, table(HEADINGS, shown.map(changeRow), more)),
   );
 }

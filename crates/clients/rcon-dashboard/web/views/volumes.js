@@ -17,12 +17,14 @@ function row(volume, cluster) {
   const owners = slots.map((slot) => (serviceOfSlot(slot, cluster) ? slot : `formerly ${slot}`));
   // The containers of tasks are named SERVICE.SLOT.TASK.
   const users = [...owners, ...containers.filter((container) => !slots.some((slot) => container.startsWith(`${slot}.`)))];
+  const pointMs = volume.standby?.recoveryPointMs;
+  const recoveryPoint = pointMs != null && h("div", { class: "muted" }, `Recovery point: ${new Date(pointMs).toLocaleString()}`);
   return h(
     "tr",
     null,
     cell("strong name", anonymous ? [name.slice(0, 12), h("small", null, "anonymous")] : name),
     cell("", nodes.length === 1 ? nodeName(nodes[0]) : volume.node),
-    cell("", status(volumeState(volume, cluster))),
+    cell("", status(volumeState(volume, cluster)), recoveryPoint),
     cell("name wide", users.join(", ")),
     cell("wide", volume.driver || UNKNOWN),
     cell("number", bytes(volume.sizeBytes)),

@@ -4,6 +4,7 @@
 //! Begun and ended with the leadership. Each loop looks at the state as it is, takes the next step, and looks again: nothing is remembered
 //! between leaders but what is in the log, and a step that failed is decided anew.
 
+mod alerts;
 mod certificates;
 pub mod level;
 mod loops;
@@ -32,6 +33,8 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         work.spawn(rcon_spawn::boxed(loops::membership(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(loops::tokens(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(loops::cluster(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(alerts::run(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(alerts::run_heartbeat(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(orchestration::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(withdrawal::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(certificates::run(Arc::clone(&shared))));

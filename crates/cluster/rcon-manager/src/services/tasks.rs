@@ -26,27 +26,38 @@ pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -
     let is_id =
         |text: &str| text.parse().is_ok_and(|id| state.service(id).is_some()) || text.parse().is_ok_and(|id| state.node(id).is_some());
     let mut views: Vec<(TaskId, v1::TaskView)> = views.filter(|(_, view)| filter.matches_among(view, is_id)).take(limit).collect();
+    add_pending_reasons(&state, &mut views);
+    add_reported_statuses(shared, &state, &mut views).await;
+    Ok(v1::ListTasksResponse { tasks: views.into_iter().map(|(_, view)| view).collect() })
+}
 
-    let with_state = |wanted: &[v1::TaskState]| -> Vec<TaskId> {
-        let matching = views.iter().filter(|(_, view)| view.task.as_ref().is_some_and(|task| wanted.contains(&task.state())));
-        matching.map(|(id, _)| *id).collect()
-    };
-    let mut reasons = rcon_planner::pending_details(&state, &with_state(&[v1::TaskState::Pending]));
-    let mut starting = with_state(&[v1::TaskState::Assigned, v1::TaskState::Ready]);
+fn with_state(views: &[(TaskId, v1::TaskView)], wanted: &[v1::TaskState]) -> Vec<TaskId> {
+    let matching = views.iter().filter(|(_, view)| view.task.as_ref().is_some_and(|task| wanted.contains(&task.state())));
+    matching.map(|(id, _)| *id).collect()
+}
+
+pub(crate) fn add_pending_reasons(state: &State, views: &mut [(TaskId, v1::TaskView)]) {
+    let mut reasons = rcon_planner::pending_details(state, &with_state(views, &[v1::TaskState::Pending]));
+    for (id, view) in views {
+        let (Some(task), Some((reason, detail))) = (&mut view.task, reasons.remove(id)) else { continue };
+        task.status.get_or_insert_default().error = rcon_planner::pending_text(&detail);
+        (view.pending_reason, view.pending_detail) = (reason.into(), Some(detail));
+    }
+}
+
+/// Adds the steps of starting tasks, which are only in the managers' memory.
+pub(crate) async fn add_reported_statuses(shared: &Arc<Shared>, state: &State, views: &mut [(TaskId, v1::TaskView)]) {
+    let mut starting = with_state(views, &[v1::TaskState::Assigned, v1::TaskState::Ready]);
     starting.truncate(REPORT_BATCH);
-    let mut statuses = collect_statuses(shared, &state, starting).await;
-    for (id, view) in &mut views {
+    let mut statuses = collect_statuses(shared, state, starting).await;
+    for (id, view) in views {
         let Some(task) = &mut view.task else { continue };
         let reported = statuses.remove(id).filter(|status| is_ahead(status, task));
         let status = task.status.get_or_insert_default();
         if let Some(reported) = reported {
             *status = v1::TaskStatus { time_ms: status.time_ms, ..reported };
-        } else if let Some((reason, detail)) = reasons.remove(id) {
-            (view.pending_reason, status.error) = (reason.into(), rcon_planner::pending_text(&detail));
-            view.pending_detail = Some(detail);
         }
     }
-    Ok(v1::ListTasksResponse { tasks: views.into_iter().map(|(_, view)| view).collect() })
 }
 
 /// The tasks that a request names, in the order of the answer.
@@ -82,7 +93,7 @@ fn newest_of_slot(state: &State, service: ServiceId, slot: Slot) -> Option<TaskI
     relevant.or_else(|| tasks().next()).map(|(id, _)| id)
 }
 
-fn view(state: &State, id: TaskId, task: &v1::Task) -> v1::TaskView {
+pub(crate) fn view(state: &State, id: TaskId, task: &v1::Task) -> v1::TaskView {
     let template = state.template_of(task);
     let service_name = template.map(|template| template.service_name.clone()).unwrap_or_default();
     let service = ServiceId::from_slice(&task.service_id).ok().and_then(|service| state.service(service));

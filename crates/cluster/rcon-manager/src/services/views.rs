@@ -26,7 +26,7 @@ pub(crate) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> 
 }
 
 /// A view reads every task of its service, which must not delay heartbeats and writes.
-pub(super) async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
+pub(crate) async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
     rcon_spawn::blocking(work).await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
 }
 
@@ -34,14 +34,14 @@ pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Fail
     Ok(view(state, state.service_by_reference(reference)?.1))
 }
 
-pub(super) fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
+pub(crate) fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
     let network_names = network_names(state, service.spec.iter().chain(&service.previous_spec));
     let tasks = ServiceId::from_slice(&service.id).into_iter().flat_map(|id| state.tasks_of_service(id));
     let suspect_tasks = tasks.filter(|(_, task)| is_suspect(task)).count() as u64;
     v1::ServiceView { network_names, suspect_tasks, ..rcon_planner::view(state, service) }
 }
 
-fn is_suspect(task: &v1::Task) -> bool {
+pub(crate) fn is_suspect(task: &v1::Task) -> bool {
     let lacks_port = task.status.iter().flat_map(|status| &status.listening).any(|ports| !ports.missing.is_empty());
     task.state() == v1::TaskState::Running && (lacks_port || task.origin.as_ref().is_some_and(|origin| origin.crashes > 0))
 }

@@ -1,5 +1,6 @@
 //! `rconctl swarm`: creating, joining and leaving a cluster.
 
+mod alerts;
 mod automatic_backups;
 mod backup;
 mod backup_key;

@@ -7,6 +7,7 @@ use rcon_proto::{Bytes, certificates::MAX_PEM_BYTES, v1};
 use rcon_types::text::{decode_lossy, read_bytes};
 
 use super::{
+    alerts,
     automatic_backups::{self, key_file},
     certificate_life, fixed_settings,
     unlock_key::explained,
@@ -80,6 +81,21 @@ pub struct Args {
     /// Accept X-Forwarded-* headers and the PROXY protocol from this address or subnet (repeatable; replaces all; '' for none)
     #[arg(long, value_name = "SUBNET")]
     trusted_proxy: Vec<String>,
+    /// Post alerts to this URL (@FILE or - reads it from a file or standard input; '' turns alerts off)
+    #[arg(long, value_name = "URL")]
+    alert_url: Option<String>,
+    /// Format of alerts (default: by the host of the URL, else json)
+    #[arg(long, value_name = "FORMAT")]
+    alert_format: Option<alerts::Format>,
+    /// How long a problem must last, or be gone, before that is reported (default 1m)
+    #[arg(long, value_name = "DURATION", value_parser = alerts::delay_ms)]
+    alert_after: Option<u64>,
+    /// Send a test alert
+    #[arg(long)]
+    alert_test: bool,
+    /// Call this URL every minute while the cluster has a quorum (@FILE, - and '' as for --alert-url)
+    #[arg(long, value_name = "URL")]
+    heartbeat_url: Option<String>,
     /// Fixed at 1s
     #[arg(long, hide = true, value_name = "DURATION", value_parser = fixed_settings::heartbeat)]
     dispatcher_heartbeat: Option<()>,
@@ -96,6 +112,17 @@ pub struct Args {
 
 /// Runs the verb. Containers of different hosts lose each other for the moment in which the hosts change to another port.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let (of_alerts, wants_test) = (args.alerts()?, args.alert_test);
+    Box::pin(alerts::update(agent, of_alerts)).await?;
+    let code = Box::pin(update_cluster(args, agent)).await?;
+    // Last, so that a failed test hides no unlock key.
+    if wants_test {
+        Box::pin(alerts::test(agent)).await?;
+    }
+    Ok(code)
+}
+
+async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
     if args.task_history_limit.is_some() {
         service::client::require_support(agent).await?;
     }
@@ -158,6 +185,15 @@ async fn backup_keys(flag: Option<&str>, agent: &Agent) -> Result<Option<v1::Bac
 }
 
 impl Args {
+    fn alerts(&self) -> Result<v1::UpdateAlertsRequest, Report> {
+        Ok(v1::UpdateAlertsRequest {
+            alert_url: self.alert_url.as_deref().map(|value| alerts::read_url("--alert-url", value)).transpose()?,
+            heartbeat_url: self.heartbeat_url.as_deref().map(|value| alerts::read_url("--heartbeat-url", value)).transpose()?,
+            format: self.alert_format.map(|format| v1::AlertFormat::from(format).into()),
+            delay_ms: self.alert_after,
+        })
+    }
+
     /// The change of the settings for routes, if any. An empty value restores a default; the managers check the others.
     fn ingress(&self) -> Result<Option<v1::IngressUpdate>, Report> {
         let list = |flags: &[String]| {

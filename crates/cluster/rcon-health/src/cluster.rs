@@ -11,6 +11,7 @@ use super::{
     Message,
     network::Network,
     route::{Certificate, Route},
+    safeguards::Safeguards,
     service::{Service, Task},
 };
 
@@ -31,6 +32,8 @@ pub struct Cluster {
     pub routes: Vec<Route>,
     /// By name.
     pub certificates: Vec<Certificate>,
+    #[serde(skip)]
+    pub safeguards: Safeguards,
 }
 
 impl Cluster {
@@ -131,6 +134,9 @@ pub struct Node {
     pub labels: BTreeMap<String, String>,
     /// Why managers refuse its session.
     pub warning: String,
+    /// As in its description.
+    #[serde(skip)]
+    pub disk_pressure_percent: u32,
 }
 
 impl From<&v1::NodeView> for Node {
@@ -158,6 +164,7 @@ impl From<&v1::NodeView> for Node {
             memory_bytes: resources.memory_bytes,
             labels: node.labels,
             warning: view.warning.clone(),
+            disk_pressure_percent: description.disk_pressure_percent,
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Why a task has no node, and what helps.
 
+use std::collections::HashSet;
+
 use rcon_types::failure::{Reason, untyped};
 
 use super::{nodes::names, or};
-use crate::model::{
+use crate::{
     cluster::{Cluster, Node},
     service::{Service, Task},
 };
@@ -57,7 +59,8 @@ pub fn explain_constraints(cluster: &Cluster, service: &Service) -> Option<(Stri
         let remedy = format!("{label}, or drop the constraint with `rconctl service update --constraint-rm`.");
         return Some((format!("no node satisfies the constraint {unmet}"), remedy));
     }
-    let allowed: Vec<&Node> = cluster.nodes.iter().filter(|node| service.placement.allowed_nodes.contains(&node.id)).collect();
+    let ids: HashSet<&String> = service.placement.allowed_nodes.iter().collect();
+    let allowed: Vec<&Node> = cluster.nodes.iter().filter(|node| ids.contains(&node.id)).collect();
     if !allowed.is_empty() && allowed.iter().all(|node| node.down) {
         let remedy = format!("Start {}, or drop a constraint with `rconctl service update --constraint-rm`.", names(&allowed[..1]));
         return Some((format!("all nodes that its constraints allow are down: {}", names(&allowed)), remedy));

@@ -7,7 +7,7 @@ use super::{
     Severity::{Error, Warning},
     or, pending,
 };
-use crate::model::{
+use crate::{
     cluster::Cluster,
     service::{Service, Task},
 };
@@ -25,7 +25,9 @@ pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     }
     let of_service = |service: &Service| {
         let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
-        let found = [update(service), replicas(cluster, service, tasks, &down, now_ms), closed_port(cluster, service, tasks, &down)];
+        let of_replicas = replicas(cluster, service, tasks, &down, now_ms)
+            .map(|problem| Problem { subject: format!("tasks {}", service.name), ..problem });
+        let found = [update(service), of_replicas, closed_port(cluster, service, tasks, &down)];
         found.map(|problem| problem.map(|problem| Problem { service: Some(service.name.clone()), ..problem }))
     };
     cluster.services.iter().flat_map(of_service).flatten().collect()
@@ -83,7 +85,12 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
     let is_crashing = !loops.is_empty() || service.exhausted > 0;
     if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty() && !is_crashing) {
         let (reason, remedy) = pending::explain(cluster, service, task);
-        return Some(Problem::new(Kind::Pending, severity, short, format!("{} is pending: {reason}", task.name), remedy));
+        let predecessor = tasks.iter().find(|other| other.name == task.name && !other.node.is_empty());
+        let follows_node_loss = predecessor.is_some_and(|other| down.contains(other.node.as_str())) || has_lost_its_nodes(service, down);
+        return Some(Problem {
+            follows_node_loss,
+            ..Problem::new(Kind::Pending, severity, short, format!("{} is pending: {reason}", task.name), remedy)
+        });
     }
     if service.exhausted > 0 {
         let failure = tasks.iter().filter(|task| task.has_failed() && task.current).max_by_key(|task| task.since_ms);
@@ -114,7 +121,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
         );
     }
     if let Some(unplaced) = without_node(cluster, service, now_ms) {
-        return Some(unplaced);
+        return Some(Problem { follows_node_loss: has_lost_its_nodes(service, down), ..unplaced });
     }
     if service.running >= service.desired {
         return None;
@@ -127,7 +134,8 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
             Some(volume) => format!("Bring the node back: the task uses its volume {volume}, whose data does not move to another node."),
             None => "Bring the node back, or wait: its replicas are replaced after the service's `--reschedule-after`.".to_owned(),
         };
-        return problem(short, format!("{} is on a node that is down.", task.name), remedy);
+        return problem(short, format!("{} is on a node that is down.", task.name), remedy)
+            .map(|problem| Problem { follows_node_loss: true, ..problem });
     }
     let stuck = wanted().find(|task| task.is_starting() && !is_recent(task, now_ms))?;
     if !stuck.error.is_empty() {
@@ -139,6 +147,12 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
         "Check that its node can pull the image.".to_owned()
     };
     problem(short, format!("{} has not started for over a minute: it is {}.", stuck.name, stuck.state), remedy)
+}
+
+/// Whether all nodes that its constraints allow are down.
+fn has_lost_its_nodes(service: &Service, down: &HashSet<&str>) -> bool {
+    let allowed = &service.placement.allowed_nodes;
+    !allowed.is_empty() && allowed.iter().all(|node| down.contains(node.as_str()))
 }
 
 /// A global service or job that no node can run. It has no pending task that could say so.

@@ -1,6 +1,6 @@
 //! Problems of the quorum and of nodes.
 
-use rcon_proto::reachability::summarize;
+use rcon_proto::{alerts::DISK_FULL_PERCENT, reachability::summarize};
 
 use super::{
     Kind, Problem,
@@ -8,14 +8,14 @@ use super::{
     or,
 };
 use crate::{
+    Message,
+    cluster::{Cluster, Node, Rank},
     limits,
-    model::{
-        Message,
-        cluster::{Cluster, Node, Rank},
-        usage::{NodeUsage, Usage},
-    },
+    usage::{NodeUsage, Usage},
 };
 
+/// Begins the subject of nodes that are down.
+pub const DOWN: &str = "down ";
 /// The nodes that a problem names.
 const NAMED: usize = 5;
 /// The share of memory in use that makes a problem.
@@ -41,6 +41,7 @@ pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
         let title = format!("The managers refused a session of node {}", node.name);
         problems.push(Problem::new(Kind::Node, Warning, title, &node.warning, "Run `rconctl doctor` on that host.").on(&[node]));
     }
+    problems.extend(cluster.nodes.iter().filter(|node| node.disk_pressure_percent > 0).map(disk_pressure));
     for missing in summarize(&usage.missing_paths) {
         problems.push(Problem::new(Kind::Path, Error, "Some nodes cannot reach each other", missing.text, missing.hint));
     }
@@ -67,7 +68,7 @@ fn voters(cluster: &Cluster) -> usize {
     cluster.nodes.iter().filter(|node| matches!(node.rank, Rank::Leader | Rank::Reachable | Rank::Unreachable)).count()
 }
 
-fn down_nodes(down: &[&Node]) -> Option<Problem> {
+pub fn down_nodes(down: &[&Node]) -> Option<Problem> {
     let (title, reference) = match down {
         [] => return None,
         [node] => (format!("Node {} is down", node.name), node.name.as_str()),
@@ -76,7 +77,17 @@ fn down_nodes(down: &[&Node]) -> Option<Problem> {
     let force = if down.iter().any(|node| node.rank != Rank::Worker) { "--force " } else { "" };
     let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: `rconctl node rm {force}{reference}`.");
     let detail = "The managers get no heartbeat. Replicas move to other nodes, unless a volume or a constraint binds them.";
-    Some(Problem::new(Kind::Node, Error, title, detail, remedy).on(down))
+    Some(Problem { subject: format!("{DOWN}{}", down[0].id), ..Problem::new(Kind::Node, Error, title, detail, remedy).on(down) })
+}
+
+fn disk_pressure(node: &Node) -> Problem {
+    let (name, percent) = (&node.name, node.disk_pressure_percent);
+    let (severity, condition) = if percent >= u32::from(DISK_FULL_PERCENT) { (Error, "almost full") } else { (Warning, "filling up") };
+    let detail = format!("The file system of its data directory has reached {percent}% of its space or inodes.");
+    let remedy =
+        format!("See what uses it with `rconctl system df --node {name}`, and free space with `rconctl system prune --node {name}`.");
+    let problem = Problem::new(Kind::Node, severity, format!("The disk of node {name} is {condition}"), detail, remedy);
+    Problem { subject: format!("disk {}", node.id), ..problem.on(&[node]) }
 }
 
 fn unreachable_managers(cluster: &Cluster) -> Option<Problem> {
@@ -87,7 +98,11 @@ fn unreachable_managers(cluster: &Cluster) -> Option<Problem> {
         if reachable <= needed { (Error, "One more failed manager would end the quorum") } else { (Warning, "A manager is unreachable") };
     let detail = format!("{reachable} of {voters} managers are reachable, and {needed} are needed. Unreachable: {}.", names(&lost));
     let remedy = "Bring the manager back. If it is gone for good: `rconctl node rm --force` it, then `rconctl node promote` a worker.";
-    (!lost.is_empty()).then(|| Problem::new(Kind::Quorum, severity, title, detail, remedy).on(&lost))
+    (!lost.is_empty()).then(|| Problem {
+        subject: "managers".to_owned(),
+        follows_node_loss: lost.iter().all(|node| node.down),
+        ..Problem::new(Kind::Quorum, severity, title, detail, remedy).on(&lost)
+    })
 }
 
 fn silent_nodes(sampled: &[(&Node, &NodeUsage)]) -> Option<Problem> {

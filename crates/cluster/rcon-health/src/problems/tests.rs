@@ -1,9 +1,12 @@
 //! Each situation, and the problems that it must and must not raise.
 
+use rcon_proto::v1;
+
 use super::*;
-use crate::model::{
+use crate::{
     Message,
     cluster::{Node, Rank},
+    safeguards::Safeguards,
     service::{Service, Task, Update},
     standalone::{Container, Standalone},
     usage::NodeUsage,
@@ -57,7 +60,7 @@ fn a_cluster_that_is_well_or_only_starting_tasks_has_no_problem() {
 
 #[test]
 fn a_missing_path_is_a_problem_with_its_remedy() {
-    let missing_paths = vec![rcon_proto::v1::MissingPath::on_plain_overlay("plain").between("h2", "h3")];
+    let missing_paths = vec![v1::MissingPath::on_plain_overlay("plain").between("h2", "h3")];
     expect(&healthy(), &Usage { missing_paths, ..Usage::default() }, &[("Some nodes cannot reach each other", "--opt encrypted")]);
 }
 
@@ -259,4 +262,48 @@ fn a_global_job_that_has_found_no_node_is_a_problem() {
     expect(&cluster, &none, &[("Job web runs on no node", "--label-add")]);
     (cluster.services[0].schedule, cluster.services[0].completions) = (None, 1);
     expect(&cluster, &none, &[]);
+}
+
+#[test]
+fn a_disk_that_fills_up_is_a_warning_and_then_an_error() {
+    let mut cluster = healthy();
+    (cluster.nodes[0].disk_pressure_percent, cluster.nodes[1].disk_pressure_percent) = (90, 98);
+    expect(
+        &cluster,
+        &Usage::default(),
+        &[("The disk of node h2 is almost full", "prune --node h2"), ("The disk of node h1 is filling up", "df")],
+    );
+}
+
+#[test]
+fn a_troubled_standby_is_one_problem_which_a_lost_node_explains() {
+    let view = |(volume, standby, incomplete, problem): (&str, &str, bool, &str)| v1::ReplicationView {
+        volumes: vec![volume.to_owned()],
+        primary: "h1".to_owned(),
+        standby: standby.to_owned(),
+        incomplete,
+        problem: problem.to_owned(),
+        ..Default::default()
+    };
+    let views = [("a", "h2", false, "x"), ("b", "h3", true, "x"), ("a", "h2", false, "x"), ("c", "", false, "x"), ("d", "h2", false, "")];
+    let mut cluster = Cluster { safeguards: Safeguards::new(None, views.map(view).to_vec(), Default::default(), NOW_MS), ..healthy() };
+    let titles = ["Volume a on h1 has no up-to-date standby", "Volume b on h1 has an incomplete standby", "Volume c on h1 has no standby"];
+    expect(&cluster, &Usage::default(), &titles.map(|title| (title, "")));
+    cluster.nodes[1].down = true;
+    let own = for_alerts(&cluster, NOW_MS).into_iter().filter(|problem| !problem.follows_node_loss);
+    assert_eq!(own.map(|problem| problem.title).collect::<Vec<_>>(), ["Node h2 is down", titles[1]]);
+}
+
+#[test]
+fn a_failed_or_old_backup_is_a_problem_while_backups_are_on() {
+    let after = |hours: u64, is_on: bool, error: &str| {
+        let backup_status = Some(v1::BackupStatus { error: error.to_owned(), ..Default::default() });
+        let stored = v1::Cluster { backups: is_on.then(Default::default), backup_status, ..Default::default() };
+        Cluster { safeguards: Safeguards::new(Some(&stored), Vec::new(), Default::default(), hours * 3_600_000), ..healthy() }
+    };
+    let usage = Usage::default();
+    expect(&after(12, true, ""), &usage, &[]);
+    expect(&after(14, false, "no space"), &usage, &[]);
+    expect(&after(1, true, "no space"), &usage, &[("The last backup of the cluster's state failed or lacks copies", "--now")]);
+    expect(&after(14, true, ""), &usage, &[("The cluster's state has not been backed up for 14 hours", "--now")]);
 }

@@ -4,6 +4,7 @@ mod containers;
 mod nodes;
 mod pending;
 mod routes;
+mod safeguards;
 mod services;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,12 @@ pub struct Problem {
     pub last_line: String,
     /// What to do about it.
     pub remedy: String,
+    /// Identifies it from one check to the next, while its text may change. Alerts store a hash of it.
+    #[serde(skip)]
+    pub subject: String,
+    /// Whether a node that is down explains it. It then gets no alert of its own.
+    #[serde(skip)]
+    pub follows_node_loss: bool,
 }
 
 /// How urgent a problem is, the worst first.
@@ -72,22 +79,37 @@ pub enum Kind {
     Route,
     /// A standalone container.
     Container,
+    /// The standby of a volume.
+    Standby,
+    /// The backups of the cluster's state.
+    Backup,
+    /// The alert URL or the heartbeat URL.
+    Alert,
 }
 
 impl Problem {
-    fn new(kind: Kind, severity: Severity, title: impl Into<String>, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+    /// Its subject is its title.
+    pub fn new(kind: Kind, severity: Severity, title: impl Into<String>, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        let title: String = title.into();
         Self {
+            subject: title.clone(),
+            follows_node_loss: false,
             severity,
             kind,
             nodes: Vec::new(),
             service: None,
             container: None,
             task: None,
-            title: title.into(),
+            title,
             detail: detail.into(),
             last_line: String::new(),
             remedy: remedy.into(),
         }
+    }
+
+    /// Whether it says that nodes are down.
+    pub fn is_node_loss(&self) -> bool {
+        self.subject.starts_with(nodes::DOWN)
     }
 
     fn on(self, nodes: &[&Node]) -> Self {
@@ -111,8 +133,15 @@ pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
         problem.last_line = line.map(|line| line.text.clone()).unwrap_or_default();
     }
     problems.extend(containers::find(cluster, usage, now_ms));
+    problems.extend(safeguards::find(cluster));
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
     problems
+}
+
+/// What [`find`] finds without samples of the nodes. Each node that is down is a problem of its own, as each comes back on its own.
+pub fn for_alerts(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
+    let down = cluster.nodes.iter().filter(|node| node.down).filter_map(|node| nodes::down_nodes(&[node]));
+    down.chain(find(cluster, &Usage::default(), now_ms).into_iter().filter(|problem| !problem.is_node_loss())).collect()
 }
 
 /// The problems of services and routes, the worst first.

@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use serde::Serialize;
 
-use super::{Message, cluster::Cluster, logs::LastLines, rate, standalone::Standalone};
+use super::{Message, cluster::Cluster, last_line::LastLines, rate, standalone::Standalone};
 use crate::limits;
 
 /// The latest usage, by the ids of nodes and of containers.
@@ -28,10 +28,14 @@ pub struct Usage {
 
 /// The load of a whole host.
 #[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct NodeUsage {
     /// The share in use, from 0 to 1.
     pub cpu: Option<f64>,
     pub memory: Option<f64>,
+    /// Of the data directory's file system.
+    pub disk: Option<f64>,
+    pub disk_free_bytes: Option<u64>,
     /// Why there is no sample.
     pub error: String,
     /// The samples in a row that the node has not answered. One that is too old to know the call has answered.
@@ -92,6 +96,8 @@ fn host(before: Option<&v1::HostSample>, now: &v1::HostSample) -> NodeUsage {
     NodeUsage {
         cpu: before.and_then(|before| rate([before.cpu_busy_ticks, now.cpu_busy_ticks], [before.cpu_total_ticks, now.cpu_total_ticks])),
         memory: rate([now.memory_available_bytes, now.memory_bytes], [0, now.memory_bytes]),
+        disk: rate([now.disk_available_bytes, now.disk_bytes], [0, now.disk_bytes]),
+        disk_free_bytes: (now.disk_bytes > 0).then_some(now.disk_available_bytes),
         problems: now.problems.iter().map(problem).collect(),
         ..Default::default()
     }
@@ -149,7 +155,7 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::service::{Service, Task};
+    use crate::service::{Service, Task};
 
     /// A host that is a quarter busy, with two containers that use half a processor each.
     fn round(second: u64) -> Vec<(String, Result<v1::HostSample, Failure>)> {

@@ -4,7 +4,7 @@ use super::{
     Kind, Problem, Severity,
     services::{CRASH_LOOP, SETTLING_MS},
 };
-use crate::model::{
+use crate::{
     cluster::{Cluster, Node},
     standalone::Container,
     usage::Usage,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Kind, Problem, Severity};
-use crate::model::{cluster::Cluster, route::Route};
+use crate::{cluster::Cluster, route::Route};
 
 pub(super) fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     // A service without tasks has a problem of its own, or was scaled to 0.
@@ -22,7 +22,11 @@ pub(super) fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
         } else {
             (Severity::Warning, format!("Problem with route {}{more}", first.location))
         };
-        Problem { service: Some(first.service.clone()), ..Problem::new(Kind::Route, severity, title, &first.problem, &first.hint) }
+        Problem {
+            subject: format!("route {}", first.location),
+            service: Some(first.service.clone()),
+            ..Problem::new(Kind::Route, severity, title, &first.problem, &first.hint)
+        }
     });
     let mounted = cluster.certificates.iter().filter(|certificate| !certificate.routed && !certificate.problem.is_empty());
     let of_certificates = mounted.map(|certificate| {

@@ -1,0 +1,60 @@
+//! Problems of standby volumes, backups and alerts. Managers find them; here they get a title.
+
+use std::collections::HashSet;
+
+use rcon_proto::v1;
+
+use super::{
+    Kind, Problem,
+    Severity::{Error, Warning},
+    or,
+};
+use crate::{cluster::Cluster, safeguards::Safeguards};
+
+pub fn find(cluster: &Cluster) -> Vec<Problem> {
+    let found = &cluster.safeguards;
+    let down: HashSet<&str> = cluster.nodes.iter().filter(|node| node.down).map(|node| node.name.as_str()).collect();
+    let receivers = [
+        (
+            "The last alert was not delivered",
+            &found.alerts.alert_error,
+            "Check the receiver, then run `rconctl swarm update --alert-test`.",
+        ),
+        (
+            "The heartbeat URL fails",
+            &found.alerts.heartbeat_error,
+            "Check the receiver, or set another with `rconctl swarm update --heartbeat-url URL`.",
+        ),
+    ];
+    let failing = receivers.into_iter().filter(|(_, error, _)| !error.is_empty());
+    let failing = failing.map(|(title, error, remedy)| Problem::new(Kind::Alert, Warning, title, error, remedy));
+    found.standbys.iter().map(|view| standby(view, &down)).chain(backup(found)).chain(failing).collect()
+}
+
+fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
+    let (volume, primary) = (view.volumes.first().map_or("", String::as_str), view.primary.as_str());
+    let lacks_node = if view.standby.is_empty() { !down.is_empty() } else { down.contains(view.standby.as_str()) };
+    let (severity, condition) = match view.phase() {
+        v1::ReplicationPhase::Ended => (Warning, "has a leftover standby"),
+        phase if phase != v1::ReplicationPhase::Active || down.contains(primary) => (Error, "is unavailable"),
+        _ if view.standby.is_empty() => (Warning, "has no standby"),
+        _ if view.incomplete => (Warning, "has an incomplete standby"),
+        _ => (Warning, "has no up-to-date standby"),
+    };
+    Problem {
+        subject: format!("standby {volume} {primary}"),
+        follows_node_loss: down.contains(primary) || (lacks_node && severity == Warning),
+        ..Problem::new(Kind::Standby, severity, format!("Volume {volume} on {primary} {condition}"), &view.problem, &view.remedy)
+    }
+}
+
+fn backup(found: &Safeguards) -> Option<Problem> {
+    let (severity, title) = match found.hours_without_backup {
+        Some(hours) => (Error, format!("The cluster's state has not been backed up for {hours} hours")),
+        None if found.backup_error.is_empty() => return None,
+        None => (Warning, "The last backup of the cluster's state failed or lacks copies".to_owned()),
+    };
+    let detail = or(&found.backup_error, "A restore would lose the changes since then.");
+    let remedy = "Fix the cause, then run `rconctl swarm backup --now`.";
+    Some(Problem { subject: "backup".to_owned(), ..Problem::new(Kind::Backup, severity, title, detail, remedy) })
+}

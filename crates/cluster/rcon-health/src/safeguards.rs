@@ -1,0 +1,33 @@
+//! The status of what protects a cluster: standby volumes, backups and alerts.
+
+use rcon_proto::{backups, v1};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Has only what is amiss, so that it does not change while all is well.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Safeguards {
+    /// The replications that have a problem.
+    pub(crate) standbys: Vec<v1::ReplicationView>,
+    /// The time without a backup, if that is too long.
+    pub(crate) hours_without_backup: Option<u64>,
+    /// Why the last backup failed, or has too few copies.
+    pub(crate) backup_error: String,
+    pub(crate) alerts: v1::AlertStatus,
+}
+
+impl Safeguards {
+    pub fn new(cluster: Option<&v1::Cluster>, mut standbys: Vec<v1::ReplicationView>, alerts: v1::AlertStatus, now_ms: u64) -> Self {
+        standbys.retain(|view| !view.problem.is_empty());
+        // A list of volumes has a replication once for each of its volumes and nodes.
+        standbys.sort_by_cached_key(|view| (view.volumes.clone(), view.primary.clone()));
+        standbys.dedup_by(|a, b| a.volumes == b.volumes && a.primary == b.primary);
+        let cluster = cluster.filter(|cluster| cluster.backups.is_some());
+        Self {
+            standbys,
+            hours_without_backup: cluster.and_then(|cluster| backups::overdue_ms(cluster, now_ms)).map(|age_ms| age_ms / HOUR_MS),
+            backup_error: cluster.and_then(|cluster| cluster.backup_status.as_ref()).map(|status| status.error.clone()).unwrap_or_default(),
+            alerts,
+        }
+    }
+}
