@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use rcon_lab::{Binaries, Daemon, HostOptions, Lab, LabName, LabOptions, debian, registry_guard};
 
-use crate::condition::eventually;
+use crate::condition::eventually_within;
 
 /// A package is installed in some seconds, and services are stopped in some more.
 const COMMAND_DEADLINE: Duration = Duration::from_secs(120);
@@ -33,6 +33,11 @@ pub struct Debian {
 impl Debian {
     /// That many of them; nothing where this machine cannot, which it says.
     pub fn boot(count: usize) -> Option<Self> {
+        Self::boot_with(count, Vec::new())
+    }
+
+    /// The same, followed by virtual machines that boot a Debian of their own.
+    pub fn boot_with(count: usize, machines: Vec<HostOptions>) -> Option<Self> {
         let tree = match Binaries::find().and_then(|binaries| debian::tree(&binaries)) {
             Ok(tree) if Path::new("/usr/bin/systemd-nspawn").exists() => tree,
             outcome => {
@@ -42,15 +47,16 @@ impl Debian {
             }
         };
         let name = LabName::new(&format!("debian-{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed))).unwrap();
-        let hosts = vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }; count];
+        let hosts = [vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }; count], machines].concat();
+        let all = hosts.len();
         let mut debian =
             Self { running: Vec::new(), lab: Lab::up(&LabOptions { hosts, temporary: true, ..LabOptions::new(name, 0) }).unwrap() };
         for number in 1..=count {
             debian.start(&format!("h{number}"), &tree);
         }
-        for number in 1..=count {
+        for number in 1..=all {
             let host = format!("h{number}");
-            eventually(&format!("{host} has booted"), || {
+            eventually_within(COMMAND_DEADLINE, &format!("{host} has booted"), || {
                 let state = debian.run(&host, "systemctl is-system-running || true")?;
                 ensure!(state == "running" || state == "degraded", "{state}");
                 Ok(())

@@ -1,6 +1,6 @@
 //! The Debian package on hosts that systemd has booted: installed, upgraded below a running container, and gone again.
 
-mod provision;
+pub mod provision;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, ensure};
-use rcon_lab::{Binaries, Load, Pebble, Workload, debian};
+use rcon_lab::{Binaries, Lab, Load, Pebble, Workload, debian, rootfs};
 use rcon_tests::{Debian, Laptop, commands, eventually_within, machine_can, older_build};
 
 use super::{REPOSITORY, import_image, package};
@@ -206,6 +206,20 @@ fn assert_refused_if_a_manager_stops_while_apt_runs(debian: &Debian, laptop: &La
 #[test]
 #[ignore = "boots three Debians; `./dev test --only package` runs it"]
 fn the_three_commands_of_the_readme_lead_from_empty_hosts_and_source_code_to_the_shop_on_https() {
+    let Some(debian) = machine_can().then(|| Debian::boot(3)).flatten() else { return };
+    three_commands(&debian, "root@10.99.0.13");
+}
+
+/// Imports an image of the host's architecture.
+pub fn import_own_busybox(lab: &Lab, host: &str, name: &str) {
+    let root = lab.directory().join(format!("{host}-rootfs"));
+    rootfs::make(&root, "a page\n").unwrap();
+    let line = format!("{} | rconctl image import - {name}", rootfs::with_own_busybox(&root));
+    lab.run_within(host, &["sh", "-c", &line], DEADLINE).unwrap().success().unwrap();
+}
+
+/// Runs them, with `last` in the place of the third host, until each host serves the shop. `None` if that was skipped.
+pub fn three_commands<'a>(debian: &'a Debian, last: &str) -> Option<Laptop<'a>> {
     let block = |page: &str, mark: &str| -> Vec<String> {
         let all = commands(&fs::read_to_string(Path::new(REPOSITORY).join(page)).unwrap());
         all.into_iter().filter(|(found, _)| found == mark).map(|(_, line)| line.replace("192.0.2.", "10.99.0.")).collect()
@@ -214,26 +228,28 @@ fn the_three_commands_of_the_readme_lead_from_empty_hosts_and_source_code_to_the
     assert_eq!(three, block("docs/getting-started.md", "laptop"));
     let [cluster, acme, deploy] = &three[..] else { panic!("{three:?}") };
     let servers = [(Workload::Nginx, "1.27-alpine"), (Workload::Redis, "7-alpine"), (Workload::Postgres, "17-alpine")];
-    let Some(images) = servers.iter().map(|(server, _)| server.find_or_skip()).collect::<Option<Vec<_>>>() else { return };
-    let Ok(_) = Pebble::find().inspect_err(|error| eprintln!("SKIPPED: {error}")) else { return };
-    let Some(debian) = machine_can().then(|| Debian::boot(3)).flatten() else { return };
-    let Some(laptop) = laptop(&debian) else { return };
+    let images = servers.iter().map(|(server, _)| server.find_or_skip()).collect::<Option<Vec<_>>>()?;
+    Pebble::find().inspect_err(|error| eprintln!("SKIPPED: {error}")).ok()?;
+    let (laptop, hosts) = (laptop(debian)?, debian.lab.status().unwrap().hosts);
     let pebble = Pebble::start(&debian.lab, Pebble::NINETY_DAYS).unwrap();
-    let addresses: Vec<_> = debian.lab.status().unwrap().hosts.iter().map(|host| host.address).collect();
+    let addresses: Vec<_> = hosts.iter().map(|host| host.address).collect();
     pebble.set_addresses("shop.example.org", &addresses).unwrap();
-    on_all(&debian, &format!("echo '{}' >/etc/resolv.conf", laptop.run("cat /etc/resolv.conf").unwrap()));
+    for host in &hosts {
+        debian.run(&host.name, &format!("echo '{}' >/etc/resolv.conf", laptop.run("cat /etc/resolv.conf").unwrap())).unwrap();
+    }
     laptop.run(&format!("cp -r {REPOSITORY}/deploy . && {}", block("docs/getting-started.md", "prepare").join(" && "))).unwrap();
     let run = |line: &str| eprintln!("$ {line}\n{}", laptop.run_within(&format!("cd deploy/shop && {line}"), DEADLINE).unwrap());
 
-    run(cluster);
+    run(&cluster.replace("root@10.99.0.13", last));
     // The lab has no Docker Hub, so h1 gets the base images. The lab's own commands reach its daemon through this link.
     debian.lab.run("h1", &["sh", "-c", "ln -s /proc/$(pgrep -o -x systemd)/root/run/rcond /run/rcond"]).unwrap().success().unwrap();
     for (image, (server, tag)) in images.iter().zip(servers) {
         image.import(&debian.lab, "h1").unwrap();
         debian.run("h1", &format!("rconctl tag {0} {0}:{tag}", server.name())).unwrap();
     }
-    import_image(&debian, "h1");
-    debian.run("h1", "rconctl tag busybox busybox:1.37").unwrap();
+    for host in hosts.iter().filter(|host| host.name == "h1" || host.netns.is_none()) {
+        import_own_busybox(&debian.lab, &host.name, "busybox:1.37");
+    }
     run(&acme.replace("--acme-email ops@example.org", &pebble.flags()));
     run(deploy);
 
@@ -246,4 +262,5 @@ fn the_three_commands_of_the_readme_lead_from_empty_hosts_and_source_code_to_the
         });
     }
     assert_eq!(pebble.orders(), 1);
+    Some(laptop)
 }

@@ -59,5 +59,5 @@ pub use nat::{Nat, Site};
 pub use nginx::Nginx;
 pub use options::{DIRECTORY_VARIABLE, Daemon, DataDisk, HostOptions, ID_VARIABLE, LabName, LabOptions, Machine};
 pub use pebble::Pebble;
-pub use vm::{FileSystem, VirtualMachine};
+pub use vm::{FileSystem, Processor, VirtualMachine, arm64_package};
 pub use workload::{Workload, WorkloadImage};

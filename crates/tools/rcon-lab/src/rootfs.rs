@@ -21,6 +21,12 @@ pub fn make(root: &Path, page: &str) -> Result<(), LabError> {
     write(root, &applets, page).map_err(|error| LabError::file("fill", root, error))
 }
 
+/// A shell command that prints the archive of `root` with the busybox of the host that runs it, whatever its architecture is.
+#[must_use]
+pub fn with_own_busybox(root: &Path) -> String {
+    format!("tar -c --anchored --exclude .{BUSYBOX} -C {} . -C / bin/busybox", root.display())
+}
+
 /// Copies a program to the relative path `to` below `root`, with the shared libraries that it needs.
 ///
 /// # Errors

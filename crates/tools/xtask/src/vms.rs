@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand, ValueEnum};
-use rcon_lab::{Binaries, Daemon, FileSystem, HostOptions, LabName, LabOptions, Machine, VirtualMachine, debian};
+use rcon_lab::{Binaries, Daemon, FileSystem, HostOptions, LabName, LabOptions, Machine, Processor, VirtualMachine, arm64_package, debian};
 
 use crate::demo::{self, Manner};
 use crate::lab::{self, LabArgs};
@@ -14,6 +14,9 @@ pub struct VmsArgs {
     /// Name of the lab, if there are several; `./dev lab --lab ID` injects faults
     #[arg(long = "lab", value_name = "ID", default_value = "vms", global = true)]
     id: String,
+    /// What `up` and `demo` emulate; arm64-16k has pages of 16 KiB
+    #[arg(long, value_enum, default_value_t, global = true)]
+    processor: Emulated,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -64,14 +67,31 @@ enum DataFileSystem {
     Btrfs,
 }
 
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum Emulated {
+    #[default]
+    Amd64,
+    Arm64,
+    #[value(name = "arm64-16k")]
+    Arm64LargePages,
+}
+
 /// Does what was asked and gives the exit status of `exec`'s command.
 pub fn run(arguments: VmsArgs) -> anyhow::Result<ExitCode> {
+    let processor = match arguments.processor {
+        Emulated::Amd64 => Processor::Amd64,
+        Emulated::Arm64 => Processor::Arm64,
+        Emulated::Arm64LargePages => Processor::Arm64LargePages,
+    };
     let verb = match arguments.verb {
         Verb::Up(up) => {
-            lab::bring_up_with(&LabOptions { hosts: vec![host(&up)?; up.hosts], ..LabOptions::new(LabName::new(&arguments.id)?, 0) })?;
+            lab::bring_up_with(&LabOptions {
+                hosts: vec![host(&up, processor)?; up.hosts],
+                ..LabOptions::new(LabName::new(&arguments.id)?, 0)
+            })?;
             return Ok(ExitCode::SUCCESS);
         }
-        Verb::Demo(manner) => return demo::run_on_machines(&arguments.id, &manner),
+        Verb::Demo(manner) => return demo::run_on_machines(&arguments.id, &manner, processor),
         Verb::Exec { host, command } => lab::Verb::Exec { host, command },
         Verb::Status { json } => lab::Verb::Status { json },
         Verb::Down => lab::Verb::Down,
@@ -79,19 +99,23 @@ pub fn run(arguments: VmsArgs) -> anyhow::Result<ExitCode> {
     lab::run(LabArgs { id: arguments.id, verb })
 }
 
-fn host(up: &Up) -> anyhow::Result<HostOptions> {
+fn host(up: &Up, processor: Processor) -> anyhow::Result<HostOptions> {
     let file_system = match up.file_system {
         DataFileSystem::Ext4 => FileSystem::Ext4,
         DataFileSystem::Btrfs => FileSystem::Btrfs,
     };
-    let machine = Machine::Virtual(VirtualMachine { memory_mebibytes: up.memory_mib, file_system });
-    let daemon = if up.bare { Daemon::Nothing } else { packaged("")? };
+    let machine = Machine::Virtual(VirtualMachine { memory_mebibytes: up.memory_mib, file_system, processor });
+    let daemon = if up.bare { Daemon::Nothing } else { packaged("", processor)? };
     Ok(HostOptions { machine, daemon, ..HostOptions::default() })
 }
 
-/// The package of this build, made now.
-pub fn packaged(settings: &str) -> anyhow::Result<Daemon> {
+/// The package of this build.
+pub fn packaged(settings: &str, processor: Processor) -> anyhow::Result<Daemon> {
     let binaries = Binaries::find()?;
-    let file = debian::package(&binaries, env!("CARGO_PKG_VERSION"), &binaries.directory().with_file_name("package"))?;
+    let file = if processor == Processor::Amd64 {
+        debian::package(&binaries, env!("CARGO_PKG_VERSION"), &binaries.directory().with_file_name("package"))?
+    } else {
+        arm64_package(&binaries)?
+    };
     Ok(Daemon::Package { file, settings: settings.to_owned() })
 }

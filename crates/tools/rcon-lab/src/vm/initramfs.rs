@@ -10,7 +10,7 @@ use crate::command;
 use crate::error::LabError;
 
 /// For the PCI bus, the machine's files, the disk, the interfaces, the log, and a root that can be written to.
-const MODULES: [&str; 6] = ["virtio_pci", "virtiofs", "virtio_blk", "virtio_net", "virtio_console", "overlay"];
+const MODULES: [&str; 8] = ["virtio_pci", "virtiofs", "virtio_blk", "virtio_net", "virtio_console", "overlay", "crc32c_generic", "ext4"];
 
 /// After `set -e` each failure ends this process, and with it the machine; the console then has the reason.
 const PROLOGUE: &str = "#!/busybox sh
@@ -42,15 +42,15 @@ export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 pub enum Files {
     /// All.
     All,
-    /// These directories, in the same place; its root is on a disk of its own.
-    Shared(Vec<PathBuf>),
+    /// These directories, each with the place where the host has it; its root is on a disk of its own.
+    Shared(Vec<(PathBuf, PathBuf)>),
 }
 
 impl Files {
     fn script(&self) -> String {
         let Self::Shared(directories) = self else { return MACHINES_ROOT.to_owned() };
-        let shared = directories.iter().map(|path| {
-            let (from, to) = (quoted(&format!("/machine{}", path.display())), quoted(&format!("/root{}", path.display())));
+        let shared = directories.iter().map(|(path, place)| {
+            let (from, to) = (quoted(&format!("/machine{}", path.display())), quoted(&format!("/root{}", place.display())));
             format!("mkdir -p {to}\nmount -o bind {from} {to}\n")
         });
         std::iter::once(OWN_ROOT.to_owned()).chain(shared).collect()
@@ -63,7 +63,7 @@ pub fn make(directory: &Path, kernel: &Kernel, program: &Path, files: &Files, pl
     let archive = directory.join("initramfs.cpio");
     let _ = fs::remove_dir_all(&root);
     fs::create_dir_all(root.join("modules")).map_err(|error| LabError::file("make", &root, error))?;
-    copy(Path::new("/bin/busybox"), &root.join("busybox"))?;
+    copy(&kernel.busybox, &root.join("busybox"))?;
     let modules = kernel.modules.join(&kernel.release);
     let list = modules.join("modules.dep");
     let dependencies = fs::read_to_string(&list).map_err(|error| LabError::file("read", &list, error))?;
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_host_with_a_disk_of_its_own_sees_what_it_shares_at_the_same_place() {
-        let script = Files::Shared(vec!["/a b".into(), "/c".into()]).script();
+        let script = Files::Shared(["/a b", "/c"].map(|path| (path.into(), path.into())).into()).script();
         let shared =
             "mkdir -p '/root/a b'\nmount -o bind '/machine/a b' '/root/a b'\nmkdir -p '/root/c'\nmount -o bind '/machine/c' '/root/c'\n";
         assert_eq!(script, format!("{OWN_ROOT}{shared}"));

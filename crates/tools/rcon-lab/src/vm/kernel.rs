@@ -21,10 +21,15 @@ pub struct Kernel {
     pub modules: PathBuf,
     /// Its version, the name of a directory there.
     pub release: String,
+    /// A static busybox that runs on it.
+    pub busybox: PathBuf,
 }
 
-/// Finds it in `cache`, or downloads it there first.
+/// Finds it in `cache`, or downloads it there first. A Debian in `RCON_DEBIAN_TREE` brings its own.
 pub fn provide(cache: &Path) -> Result<Kernel, LabError> {
+    if let Some(tree) = std::env::var_os("RCON_DEBIAN_TREE") {
+        return look_into(Path::new(&tree));
+    }
     fs::create_dir_all(cache).map_err(|error| LabError::file("make", cache, error))?;
     let directory = File::open(cache).map_err(|error| LabError::file("open", cache, error))?;
     // Whoever comes second finds what the first has unpacked.
@@ -62,13 +67,18 @@ fn depended_on(text: &str) -> Option<&str> {
     text.lines().filter_map(|line| line.trim().strip_prefix("Depends: ")).find(|package| package.starts_with("linux-image-"))
 }
 
-fn look_into(directory: &Path) -> Result<Kernel, LabError> {
+pub fn look_into(directory: &Path) -> Result<Kernel, LabError> {
     let modules = directory.join("lib/modules");
     let release = find(&modules, |_| true)?.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Kernel { image: find(&directory.join("boot"), |name| name.starts_with("vmlinuz-"))?, modules, release })
+    Ok(Kernel {
+        image: find(&directory.join("boot"), |name| name.starts_with("vmlinuz-"))?,
+        modules,
+        release,
+        busybox: "/bin/busybox".into(),
+    })
 }
 
-fn find(directory: &Path, fits: impl Fn(&str) -> bool) -> Result<PathBuf, LabError> {
+pub fn find(directory: &Path, fits: impl Fn(&str) -> bool) -> Result<PathBuf, LabError> {
     let entries = fs::read_dir(directory).map_err(|error| LabError::file("list", directory, error))?;
     let found = entries.flatten().find(|entry| entry.file_name().to_str().is_some_and(&fits));
     found.map(|entry| entry.path()).ok_or_else(|| LabError::file("find a kernel in", directory, std::io::ErrorKind::NotFound))

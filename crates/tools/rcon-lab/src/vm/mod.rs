@@ -8,6 +8,7 @@
 //! What flows in is the record of a host; what flows out are two processes in the host's cgroups, QEMU and the server of its files.
 //! Commands reach it over a second interface that nothing else in the machine sees ([`reach`]).
 
+mod arm64;
 mod guest;
 mod initramfs;
 pub(crate) mod inside;
@@ -34,6 +35,7 @@ use crate::{boot, command, daemon, debian, limits, network, wait};
 
 use self::initramfs::Files;
 
+pub use arm64::arm64_package;
 pub(crate) use guest::{GuestPlan, ROLE as GUEST_ROLE, begin};
 pub(crate) use qemu::{commands_device, is_commands_device};
 
@@ -54,6 +56,21 @@ pub struct VirtualMachine {
     pub memory_mebibytes: u64,
     /// What its data disk is formatted with.
     pub file_system: FileSystem,
+    /// What is emulated.
+    #[serde(default)]
+    pub processor: Processor,
+}
+
+/// The architecture of a virtual machine. One of ARM64 has its daemon from a package, or none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Processor {
+    /// x86-64.
+    #[default]
+    Amd64,
+    /// ARM64 with pages of 4 KiB.
+    Arm64,
+    /// ARM64 with pages of 16 KiB, as on a Raspberry Pi 5.
+    Arm64LargePages,
 }
 
 /// A file system for containers and images.
@@ -68,7 +85,7 @@ pub enum FileSystem {
 
 impl Default for VirtualMachine {
     fn default() -> Self {
-        Self { memory_mebibytes: 1024, file_system: FileSystem::default() }
+        Self { memory_mebibytes: 1024, file_system: FileSystem::default(), processor: Processor::default() }
     }
 }
 
@@ -110,7 +127,8 @@ pub(crate) fn power_on(locked: &Locked, position: usize, machine: VirtualMachine
     let directory = boot::make_directory(locked.host_directory(&host.name))?;
     cgroups.create()?;
     cgroups.create_seats()?;
-    let kernel = kernel::provide(&locked.record.binaries.with_file_name("vm-kernel"))?;
+    let (kernel, programs) = software(&locked.record.binaries, machine.processor)?;
+    let system = system(locked, host, &directory, machine.processor)?;
     let mtu = host.options.mtu.unwrap_or(locked.record.mtu);
     let plan = GuestPlan {
         hostname: host.name.clone(),
@@ -118,11 +136,11 @@ pub(crate) fn power_on(locked: &Locked, position: usize, machine: VirtualMachine
         network: network::interface_batch(host, mtu),
         sysctls: network::host_sysctls(),
         commands: commands_address(position),
-        init: matches!(host.options.daemon, Daemon::Package { .. }).then(|| "/sbin/init".into()),
+        init: system.is_some().then(|| "/sbin/init".into()),
     };
-    let system = system(locked, host, &directory)?;
     // The lab's program, its modules, and what tests and stories leave for the hosts.
-    let shared = vec![locked.record.binaries.clone(), kernel.modules.clone(), locked.directory.clone()];
+    let in_place = |path: &PathBuf| (path.clone(), path.clone());
+    let shared = vec![(programs, locked.record.binaries.clone()), in_place(&kernel.modules), in_place(&locked.directory)];
     let seen = if system.is_some() { Files::Shared(shared) } else { Files::All };
     let initramfs = initramfs::make(&directory, &kernel, &locked.record.binaries.join("rcon-lab-host"), &seen, &plan)?;
     network::add_taps(fabric, host, mtu, commands_gateway(position))?;
@@ -130,6 +148,7 @@ pub(crate) fn power_on(locked: &Locked, position: usize, machine: VirtualMachine
         name: host.name.clone(),
         number: position as u8 + 1,
         memory_mebibytes: machine.memory_mebibytes,
+        processor: machine.processor,
         kernel: kernel.image,
         initramfs,
         files: serve_files(locked, &host.name, &directory)?,
@@ -141,21 +160,39 @@ pub(crate) fn power_on(locked: &Locked, position: usize, machine: VirtualMachine
     // What the boot before has said is no news.
     let _ = fs::remove_file(&hardware.console);
     let mut emulator = daemon::entering_as(locked, fabric, cgroups.seats(), true)?;
-    emulator.arg(qemu::PROGRAM).args(hardware.arguments());
+    emulator.arg(hardware.program()).args(hardware.arguments());
     start(&mut emulator, &directory.join("qemu.log"))?;
     let running = process::in_pid_namespace_of(fabric)?;
     let pid = running.iter().find(|one| qemu::is_machine(&one.arguments, &host.name)).and_then(|one| ProcessId::of(one.pid));
     let emulator = pid.ok_or_else(|| stopped(&directory, &host.name))?;
     wait_until_up(&directory, &host.name, emulator)?;
+    if let Daemon::Package { file, settings } = &host.options.daemon
+        && machine.processor != Processor::Amd64
+    {
+        arm64::install(locked, &host.name, file, settings)?;
+    }
     Ok(emulator)
 }
 
-/// The disk with the system of a host whose daemon comes from a package: made at its first boot, and written to as long as there is the host.
-fn system(locked: &Locked, host: &HostRecord, directory: &Path) -> Result<Option<PathBuf>, LabError> {
-    let Daemon::Package { file, settings } = &host.options.daemon else { return Ok(None) };
-    let disk = directory.join("system.img");
-    if !disk.exists() {
-        debian::make_disk(&debian::tree(&Binaries::at(&locked.record.binaries)?)?, file, settings, &disk)?;
+/// The kernel for a processor, and the directory with the lab's program for it.
+fn software(binaries: &Path, processor: Processor) -> Result<(kernel::Kernel, PathBuf), LabError> {
+    let pages = match processor {
+        Processor::Amd64 => return Ok((kernel::provide(&binaries.with_file_name("vm-kernel"))?, binaries.to_owned())),
+        Processor::Arm64 => "4k",
+        Processor::Arm64LargePages => "16k",
+    };
+    let prepared = |name| arm64::prepared(binaries, name);
+    Ok((kernel::Kernel { busybox: prepared("debian/bin/busybox")?, ..kernel::look_into(&prepared(pages)?)? }, prepared("lab")?))
+}
+
+/// The disk with the system of a host that has its own: made at its first boot, and written to as long as there is the host.
+fn system(locked: &Locked, host: &HostRecord, directory: &Path, processor: Processor) -> Result<Option<PathBuf>, LabError> {
+    let (disk, binaries) = (directory.join("system.img"), &locked.record.binaries);
+    match &host.options.daemon {
+        _ if disk.exists() => {}
+        _ if processor != Processor::Amd64 => arm64::make_disk(binaries, &disk)?,
+        Daemon::Package { file, settings } => debian::make_disk(&debian::tree(&Binaries::at(binaries)?)?, file, settings, &disk)?,
+        _ => return Ok(None),
     }
     Ok(Some(disk))
 }

@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-/// The emulator.
-pub const PROGRAM: &str = "/usr/bin/qemu-system-x86_64";
+use super::Processor;
+
+/// The emulators' paths, up to the architecture.
+const PROGRAMS: &str = "/usr/bin/qemu-system-";
 
 /// Tells the line for commands from the port; no host's name has a dash.
 const COMMANDS_SUFFIX: &str = "-cmd";
@@ -18,6 +20,8 @@ pub struct Hardware {
     pub name: String,
     /// Tells its interfaces from those of the others.
     pub number: u8,
+    /// What is emulated.
+    pub processor: Processor,
     /// Memory, MiB.
     pub memory_mebibytes: u64,
     /// What boots.
@@ -37,6 +41,11 @@ pub struct Hardware {
 }
 
 impl Hardware {
+    /// The emulator.
+    pub fn program(&self) -> String {
+        format!("{PROGRAMS}{}", if self.processor == Processor::Amd64 { "x86_64" } else { "aarch64" })
+    }
+
     /// One processor: more would only take turns on the machine's few.
     pub fn arguments(&self) -> Vec<String> {
         let Self { name, number, memory_mebibytes, .. } = self;
@@ -52,11 +61,16 @@ impl Hardware {
                 format!("virtio-net-pci,netdev={id},mac=52:54:00:99:{subnet:02x}:{number:02x},romfile="),
             ]
         };
+        let (board, cpu, console) = match self.processor {
+            // The emulator copies one byte at a time for `rep movsb`, which guests prefer with ERMS; and a fifth level slows each page walk.
+            Processor::Amd64 => ("q35", "max,erms=off,fsrm=off,la57=off", "ttyS0"),
+            // The core of the Raspberry Pi 5.
+            Processor::Arm64 | Processor::Arm64LargePages => ("virt", "cortex-a76", "ttyAMA0"),
+        };
         let mut arguments: Vec<String> = [
             ["-name", name],
-            ["-M", "q35,accel=tcg,memory-backend=memory"],
-            // The emulator copies one byte at a time for `rep movsb`, which guests prefer with ERMS; and a fifth level slows each page walk.
-            ["-cpu", "max,erms=off,fsrm=off,la57=off"],
+            ["-M", &format!("{board},accel=tcg,memory-backend=memory")],
+            ["-cpu", cpu],
             ["-smp", "1"],
             ["-m", &format!("{memory_mebibytes}M")],
             // Shared, since the server of the files reads requests there.
@@ -65,7 +79,7 @@ impl Hardware {
             ["-initrd", &text(&self.initramfs)],
             // A panic ends the emulator (`-no-reboot`). Mitigations only slow down what is emulated. The rest is for systemd, where that is init: nobody logs
             // in, and the console has the journal. Without random addresses, a program is translated once and not at each start.
-            ["-append", "console=ttyS0 quiet panic=-1 mitigations=off norandmaps init_on_alloc=0 systemd.getty_auto=no systemd.journald.forward_to_console=1"],
+            ["-append", &format!("console={console} quiet panic=-1 mitigations=off norandmaps init_on_alloc=0 systemd.getty_auto=no systemd.journald.forward_to_console=1")],
             ["-chardev", &format!("socket,id=files,path={}", value(&self.files))],
             ["-device", "vhost-user-fs-pci,chardev=files,tag=machine"],
             // What the guest syncs is in the machine's page cache, which outlives the emulator.
@@ -103,7 +117,7 @@ pub fn is_commands_device(name: &str) -> bool {
 
 /// Whether an argument vector is that of the machine with this name.
 pub fn is_machine(arguments: &[String], name: &str) -> bool {
-    arguments.first().is_some_and(|program| program == PROGRAM) && arguments.windows(2).any(|pair| pair == ["-name", name])
+    arguments.first().is_some_and(|program| program.starts_with(PROGRAMS)) && arguments.windows(2).any(|pair| pair == ["-name", name])
 }
 
 #[cfg(test)]
@@ -115,6 +129,7 @@ mod tests {
         let hardware = Hardware {
             name: "h2".into(),
             number: 2,
+            processor: Processor::Amd64,
             memory_mebibytes: 512,
             kernel: "/k".into(),
             initramfs: "/i".into(),
@@ -124,7 +139,7 @@ mod tests {
             console: "/c".into(),
             daemon_log: "/l".into(),
         };
-        let arguments: Vec<String> = [vec![PROGRAM.to_owned()], hardware.arguments()].concat();
+        let arguments: Vec<String> = [vec![hardware.program()], hardware.arguments()].concat();
         assert!(is_machine(&arguments, "h2") && !is_machine(&arguments, "h") && !is_machine(&arguments[1..], "h2"));
         // The kernel calls them vda and vdb, in that order.
         let drives: Vec<&String> = arguments.iter().filter(|argument| argument.starts_with("file=/a,,b/")).collect();

@@ -26,7 +26,9 @@ pub const ON_ONE_HOST: &[Step] = &[
 
 fn import(story: &mut Story<'_>) -> anyhow::Result<String> {
     for host in ["h1", "h2", "h3"] {
-        story.on(host, &format!("tar -C {} -c . | rconctl image import - {IMAGE}", story.rootfs().display()))?;
+        let (root, is_machine) = (story.rootfs(), story.machines()?.iter().any(|name| name == host));
+        let archive = if is_machine { rcon_lab::rootfs::with_own_busybox(&root) } else { format!("tar -C {} -c .", root.display()) };
+        story.on(host, &format!("{archive} | rconctl image import - {IMAGE}"))?;
     }
     story.on("h1", "rconctl image ls")?;
     let images = story.rows("h1", "rconctl image ls")?;

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use anyhow::ensure;
-use rcon_lab::{Daemon, HostOptions, LabName, LabOptions, Machine, VirtualMachine};
+use rcon_lab::{Daemon, HostOptions, LabName, LabOptions, Machine, Processor, VirtualMachine};
 
 use super::story::{IMAGE, Story};
 use super::{Cast, Manner, Step};
@@ -29,11 +29,11 @@ const BOTH_KINDS: &[Step] = &[
 ];
 
 /// Tells the story on h1, of the lab's usual kind, and on h2 and h3, which are virtual machines.
-pub fn run(id: &str, manner: &Manner) -> anyhow::Result<ExitCode> {
+pub fn run(id: &str, manner: &Manner, processor: Processor) -> anyhow::Result<ExitCode> {
     let settings = RAFT_MS.map(|(name, value)| format!("{}_ms = {value}", name.replace('-', "_"))).join("\n");
     let arguments = RAFT_MS.iter().flat_map(|(name, value)| [format!("--{name}-ms"), value.to_string()]).collect();
-    let machine = Machine::Virtual(VirtualMachine::default());
-    let machine = HostOptions { machine, daemon: packaged(&settings)?, ..HostOptions::default() };
+    let machine = Machine::Virtual(VirtualMachine { processor, ..VirtualMachine::default() });
+    let machine = HostOptions { machine, daemon: packaged(&settings, processor)?, ..HostOptions::default() };
     let namespaces = HostOptions { daemon: Daemon::Rcond { arguments }, ..HostOptions::default() };
     let hosts = LabOptions { hosts: vec![namespaces, machine.clone(), machine], ..LabOptions::new(LabName::new(id)?, 0) };
     super::tell_with(Cast { hosts, slowness: SLOWNESS, more: BOTH_KINDS, services: &[], nat: &[] }, manner)

@@ -43,6 +43,11 @@ impl<'a> Story<'a> {
         self.lab.directory().join("rootfs")
     }
 
+    /// The hosts that are running virtual machines.
+    pub fn machines(&self) -> anyhow::Result<Vec<String>> {
+        Ok(self.lab.status()?.hosts.into_iter().filter(|host| host.pid.is_some() && host.netns.is_none()).map(|host| host.name).collect())
+    }
+
     /// Runs a command on a host, printed first, and gives what it printed; its failure ends the step.
     pub fn on(&self, host: &str, line: &str) -> anyhow::Result<String> {
         self.teller.command(host, line);
