@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_packet::control::{self, Command, HEADER_BYTES, Reply, Request, Tables, ValidTables};
+use rcon_packet::control::{self, Command, HEADER_BYTES, Reply, Request, Tables, TablesUpdate, ValidTables};
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else { return };
@@ -15,6 +15,11 @@ fuzz_target!(|bytes: &[u8]| {
         if let Command::SetTables(tables) = request.command {
             let _ = ValidTables::try_from(*tables);
         }
+    }
+    if let Ok((tables, update)) = control::decode::<(Tables, TablesUpdate)>(rest)
+        && let Ok(updated) = ValidTables::try_from(tables).and_then(|tables| tables.updated(&update))
+    {
+        assert!(ValidTables::try_from(updated.get().clone()).is_ok());
     }
     let _ = control::decode::<Reply>(rest);
     let _ = control::decode::<Tables>(rest).map(|tables| ValidTables::try_from(tables).is_ok());

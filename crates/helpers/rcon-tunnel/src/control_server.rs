@@ -12,14 +12,14 @@ use std::{
 };
 
 use rcon_packet::control::{Command, Reply, Request, Tables, VERSION, ValidTables};
-use rcon_types::MutexExt;
+use rcon_types::{MutexExt, Revision};
 
 use crate::{
     TunnelError,
     datapath::Datapath,
     exchange,
     limits::{MAX_CONNECTIONS, MESSAGE_DEADLINE, STOP_CHECK},
-    state_file,
+    state_file::StateFile,
     threads::{Outcome, wait_readable},
     wg_socket,
 };
@@ -29,9 +29,7 @@ use crate::{
 pub(crate) struct Service {
     pub(crate) datapath: Datapath,
     pub(crate) outcome: Arc<Outcome>,
-    pub(crate) state_file: PathBuf,
-    /// Held while it is written.
-    pub(crate) keeping: Mutex<()>,
+    pub(crate) state_file: Mutex<StateFile>,
     /// The socket files, to be removed at the end.
     pub(crate) sockets: Vec<PathBuf>,
 }
@@ -44,22 +42,20 @@ enum Next {
 }
 
 impl Service {
-    /// Puts tables in force, answers, and only then keeps them in the file: containers wait for the answer, and the disk may be slow.
-    fn set_tables(&self, stream: &mut UnixStream, tables: Tables) -> Result<(), TunnelError> {
-        let revision = tables.revision;
-        let is_news = self.datapath.apply(ValidTables::try_from(tables).map_err(TunnelError::Tables)?)?;
+    /// Confirms new tables, and only then keeps them in the file: containers wait for the answer, and the disk may be slow.
+    fn confirm(&self, stream: &mut UnixStream, revision: Revision, is_news: bool) -> Result<Next, TunnelError> {
         let answered = exchange::write(stream, &Reply::Applied { revision });
         if is_news {
-            self.keep_tables();
+            self.keep_tables(StateFile::save);
         }
-        answered
+        answered.map(|()| Next::Another)
     }
 
     /// Writes the tables in force down. A file that cannot be written does not stop them.
-    fn keep_tables(&self) {
-        let _one = self.keeping.locked();
+    fn keep_tables(&self, save: fn(&mut StateFile, Tables) -> Result<(), TunnelError>) {
+        let mut file = self.state_file.locked();
         let Some(tables) = self.datapath.tables() else { return };
-        if let Err(error) = state_file::save(&self.state_file, &tables) {
+        if let Err(error) = save(&mut file, tables) {
             tracing::warn!(failure = %error.failure(), "could not save the configuration; a restarted tunnel will use an older one");
         }
     }
@@ -74,7 +70,7 @@ impl Service {
 
     fn hand_over(&self, stream: &mut UnixStream) -> Result<(), TunnelError> {
         // The successor goes by the file, which a slow disk may not have yet. Packets go on meanwhile.
-        self.keep_tables();
+        self.keep_tables(StateFile::save_whole);
         self.remove_sockets();
         let result = self.datapath.hand_over(|reply, fds| {
             exchange::write(stream, &reply)?;
@@ -87,11 +83,22 @@ impl Service {
     fn answer(&self, stream: &mut UnixStream, request: Request) -> Result<Next, TunnelError> {
         let result = match request {
             Request { version, .. } if version != VERSION => Err(TunnelError::Version { version }),
-            Request { command: Command::SetTables(tables), .. } => match self.set_tables(stream, *tables) {
-                Ok(()) => return Ok(Next::Another),
-                Err(error @ TunnelError::Exchange(_)) => return Err(error),
+            Request { command: Command::SetTables(tables), .. } => {
+                let revision = tables.revision;
+                match ValidTables::try_from(*tables).map_err(TunnelError::Tables).and_then(|tables| self.datapath.apply(tables)) {
+                    Ok(is_news) => return self.confirm(stream, revision, is_news),
+                    Err(error) => Err(error),
+                }
+            }
+            Request { command: Command::UpdateTables(update), .. } => match self.datapath.update(&update) {
+                Ok(is_news) => return self.confirm(stream, update.revision, is_news),
                 Err(error) => Err(error),
             },
+            Request { command: Command::SetOnDemand(on_demand), .. } => {
+                self.datapath.set_on_demand(on_demand);
+                Ok(Reply::OnDemandSet)
+            }
+            Request { command: Command::ActiveStatus, .. } => Ok(Reply::Status(Box::new(self.datapath.status_of(|peer| !peer.is_idle())))),
             Request { command: Command::Status, .. } => Ok(Reply::Status(Box::new(self.datapath.status()))),
             Request { command: Command::SetEndpoints(endpoints), .. } => {
                 self.datapath.set_endpoints(&endpoints).map(|()| Reply::EndpointsSet)

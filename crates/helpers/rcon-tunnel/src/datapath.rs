@@ -7,17 +7,18 @@ use std::{
     sync::{Arc, Mutex, atomic::Ordering},
 };
 
-use rcon_packet::control::{Descriptor, Endpoint, Reply, Status, Tables, ValidTables};
+use rcon_packet::control::{Descriptor, Endpoint, Reply, Status, Tables, TablesError, TablesUpdate, ValidTables};
 use rcon_types::{MutexExt, Revision, Vni};
 
 use crate::{
     TunnelError,
-    forwarding::{Before, Forwarding},
+    forwarding::{Before, Forwarding, Network},
     handover::Inherited,
     identity::Identity,
     lane::Lane,
     limits::{MAX_RECEIVERS, MAX_SENDERS},
     namespace,
+    peer::Peer,
     port::Port,
     receive::Receiver,
     sealed::send_messages,
@@ -51,6 +52,7 @@ struct State {
     steering: Option<Steering>,
     threads: Threads,
     inherited: Inherited,
+    on_demand: bool,
     ended: bool,
 }
 
@@ -64,14 +66,39 @@ impl Datapath {
             outcome,
             tap_namespace,
             senders,
-            state: Mutex::new(State { taps: BTreeMap::new(), steering, threads: Threads::default(), inherited, ended: false }),
+            state: Mutex::new(State {
+                taps: BTreeMap::new(),
+                steering,
+                threads: Threads::default(),
+                inherited,
+                on_demand: false,
+                ended: false,
+            }),
         }
     }
 
     /// Puts tables in force. When this returns, packets follow them; on failure nothing has changed. Tells whether they lead elsewhere than
     /// those before.
     pub(crate) fn apply(&self, tables: ValidTables) -> Result<bool, TunnelError> {
+        self.replace(&mut self.state.locked(), tables)
+    }
+
+    /// The same with the result of an update.
+    pub(crate) fn update(&self, update: &TablesUpdate) -> Result<bool, TunnelError> {
         let mut state = self.state.locked();
+        let old = self.shared.forwarding.load_full().filter(|old| old.origin() == update.base);
+        let tables = old.ok_or(TablesError::OtherBase).and_then(|old| old.tables.updated(update)).map_err(TunnelError::Tables)?;
+        self.replace(&mut state, tables)
+    }
+
+    /// Chooses for all present and future peers whether a session is kept only while there is traffic.
+    pub(crate) fn set_on_demand(&self, on_demand: bool) {
+        let mut state = self.state.locked();
+        state.on_demand = on_demand;
+        self.shared.forwarding.load_full().iter().flat_map(|forwarding| &forwarding.peers).for_each(|peer| peer.set_on_demand(on_demand));
+    }
+
+    fn replace(&self, state: &mut State, tables: ValidTables) -> Result<bool, TunnelError> {
         if state.ended {
             return Err(TunnelError::Ending);
         }
@@ -89,8 +116,8 @@ impl Datapath {
             old.revision.store(origin.revision.0, Ordering::Relaxed);
             return Ok(false);
         }
-        let taps = self.taps(&mut state, tables.get())?;
-        let port = self.port(&mut state, tables.get().listen_port)?;
+        let taps = self.taps(state, tables.get())?;
+        let port = self.port(state, tables.get().listen_port)?;
         let identity = match &old {
             Some(old) if old.identity.public == identity.public => Arc::clone(&old.identity),
             _ => Arc::new(identity),
@@ -98,18 +125,19 @@ impl Datapath {
         let process = state.inherited.peers();
         let (forwarding, new_peers) = Forwarding::build(tables, identity, &taps, Before { tables: old.as_deref(), process: &process });
         let forwarding = Arc::new(forwarding);
+        forwarding.peers.iter().for_each(|peer| peer.set_on_demand(state.on_demand));
         state.taps = taps;
-        self.lay_lanes(&mut state, &forwarding);
+        self.lay_lanes(state, &forwarding);
         if let Some(port) = port {
             self.shared.port.store(Some(Arc::new(port)));
         }
         self.shared.forwarding.store(Some(Arc::clone(&forwarding)));
         if state.threads.is_empty() {
-            self.start(&mut state)?;
+            self.start(state)?;
         } else {
             state.threads.wake();
         }
-        for peer in new_peers.iter().filter_map(|number| forwarding.peers.get(*number)) {
+        for peer in new_peers.iter().filter_map(|number| forwarding.peers.get(*number)).filter(|peer| !peer.is_idle()) {
             if let Some(to) = peer.endpoint() {
                 send_messages(&self.shared, to, &peer.initiate());
             }
@@ -170,7 +198,7 @@ impl Datapath {
 
     /// Gives the TAPs the queues of their peers' lanes, and has frames sorted into them. Where that fails, packets go all the same.
     fn lay_lanes(&self, state: &mut State, forwarding: &Forwarding) {
-        let last = |network| if state.steering.is_some() { forwarding.last_lane(network) } else { Lane::COMMON };
+        let last = |network: &Network| if state.steering.is_some() { network.last_lane } else { Lane::COMMON };
         let wanted = forwarding.networks.iter().map(|network| (&network.tap, last(network).queues(self.senders).end));
         let narrow: Vec<_> = wanted.filter(|(tap, queues)| tap.queues() < *queues).collect();
         if !narrow.is_empty()
@@ -210,6 +238,11 @@ impl Datapath {
 
     /// What is told about the tunnel.
     pub(crate) fn status(&self) -> Status {
+        self.status_of(|_| true)
+    }
+
+    /// The same with some of the peers.
+    pub(crate) fn status_of(&self, select: fn(&Peer) -> bool) -> Status {
         let forwarding = self.shared.forwarding.load_full();
         let forwarding = forwarding.as_deref();
         Status {
@@ -217,7 +250,7 @@ impl Datapath {
             pid: std::process::id(),
             public_key: forwarding.map(|f| f.identity.public_key()),
             listen_port: self.shared.port.load().as_ref().map_or(0, |port| port.number),
-            peers: forwarding.map_or_else(Vec::new, |f| f.peers.iter().map(|peer| peer.status()).collect()),
+            peers: forwarding.map_or_else(Vec::new, |f| f.peers.iter().filter(|peer| select(peer)).map(|peer| peer.status()).collect()),
             networks: forwarding.map_or_else(Vec::new, Forwarding::network_status),
             drops: self.shared.drops.snapshot(),
         }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -34,10 +35,20 @@ pub(crate) struct Forwarding {
     pub(crate) peers: Vec<Arc<Peer>>,
     /// For each peer, the largest packet that the networks which it is on send through the tunnel.
     pub(crate) largest_packets: Vec<u32>,
-    pub(crate) networks: Vec<Network>,
+    /// Each is shared with the tables before, while it and the peers are the same.
+    pub(crate) networks: Vec<Arc<Network>>,
+    /// Shared with the tables before, while the peers are the same.
+    numbers: Arc<PeerNumbers>,
+    by_vni: HashMap<Vni, usize>,
+}
+
+/// Indexes into [`Forwarding::peers`].
+#[derive(Debug)]
+struct PeerNumbers {
     by_index: HashMap<u32, usize>,
     by_key: HashMap<PublicKey, usize>,
-    by_vni: HashMap<Vni, usize>,
+    by_node: HashMap<NodeId, usize>,
+    by_endpoint: HashMap<SocketAddr, usize>,
 }
 
 /// One network; peers are indexes into [`Forwarding::peers`].
@@ -48,6 +59,8 @@ pub(crate) struct Network {
     pub(crate) tap: Arc<Tap>,
     stations: HashMap<MacAddr, usize>,
     pub(crate) replicate_to: Vec<usize>,
+    /// The last of the lanes that its frames may wait in.
+    pub(crate) last_lane: Lane,
 }
 
 impl Network {
@@ -92,6 +105,10 @@ impl Forwarding {
     ) -> (Self, Vec<usize>) {
         let Before { tables: old, process } = before;
         let same = old.filter(|old| old.identity.public == identity.public);
+        if let Some(old) = same.filter(|old| old.tables.get().peers == tables.get().peers) {
+            let kept = Self::without_networks(tables, identity, old.limiter.clone(), old.peers.clone(), Arc::clone(&old.numbers));
+            return (kept.with_networks(taps, Some(old)), Vec::new());
+        }
         let limit = HANDSHAKES_PER_SECOND + 4 * tables.get().peers.len() as u64;
         let limiter = same.map_or_else(|| Limiter(Arc::new(RateLimiter::new(&identity.public, limit))), |old| old.limiter.clone());
         let mut new = Vec::new();
@@ -129,15 +146,46 @@ impl Forwarding {
         }
         let by_key = peers.iter().enumerate().map(|(at, peer)| (peer.public_key, at)).collect();
         let by_node: HashMap<NodeId, usize> = peers.iter().enumerate().map(|(at, peer)| (peer.node, at)).collect();
-        let networks: Vec<Network> = tables.get().networks.iter().filter_map(|n| network(n, &by_node, taps)).collect();
-        let mut largest_packets = vec![0; peers.len()];
-        for (network, peer) in networks.iter().flat_map(|network| network.replicate_to.iter().map(move |peer| (network, *peer))) {
-            largest_packets[peer] = network.mtu.0.max(largest_packets[peer]);
+        let by_endpoint = tables.get().peers.iter().enumerate().filter_map(|(at, peer)| Some((peer.endpoint?, at))).collect();
+        let numbers = Arc::new(PeerNumbers { by_index: used, by_key, by_node, by_endpoint });
+        (Self::without_networks(tables, identity, limiter, peers, numbers).with_networks(taps, None), new)
+    }
+
+    fn without_networks(
+        tables: ValidTables,
+        identity: Arc<Identity>,
+        limiter: Limiter,
+        peers: Vec<Arc<Peer>>,
+        numbers: Arc<PeerNumbers>,
+    ) -> Self {
+        let (revision, largest_packets) = (AtomicU64::new(tables.get().revision.0), vec![0; peers.len()]);
+        Self { tables, revision, identity, limiter, peers, largest_packets, networks: Vec::new(), numbers, by_vni: HashMap::new() }
+    }
+
+    /// Adds the networks of the tables. `old` has the same peers.
+    fn with_networks(mut self, taps: &BTreeMap<Vni, Arc<Tap>>, old: Option<&Self>) -> Self {
+        for (wanted, tap) in self.tables.get().networks.iter().filter_map(|wanted| Some((wanted, taps.get(&wanted.vni)?))) {
+            let kept = old.and_then(|old| {
+                let at = old.network(wanted.vni).filter(|at| old.tables.get().networks[*at] == *wanted)?;
+                Some(Arc::clone(&old.networks[at])).filter(|kept| Arc::ptr_eq(&kept.tap, tap))
+            });
+            let network = kept.unwrap_or_else(|| Arc::new(self.compile(wanted, tap)));
+            for peer in &network.replicate_to {
+                self.largest_packets[*peer] = self.largest_packets[*peer].max(network.mtu.0 + crate::path::ROUND_PACKETS);
+            }
+            self.by_vni.insert(network.vni, self.networks.len());
+            self.networks.push(network);
         }
-        largest_packets.iter_mut().filter(|largest| **largest > 0).for_each(|largest| *largest += crate::path::ROUND_PACKETS);
-        let by_vni = networks.iter().enumerate().map(|(at, network)| (network.vni, at)).collect();
-        let revision = AtomicU64::new(tables.get().revision.0);
-        (Self { tables, revision, identity, limiter, peers, largest_packets, networks, by_index: used, by_key, by_vni }, new)
+        self
+    }
+
+    fn compile(&self, network: &control::Network, tap: &Arc<Tap>) -> Network {
+        let number = |node: &NodeId| self.numbers.by_node.get(node).copied();
+        let mut stations = HashMap::with_capacity(network.stations.len());
+        stations.extend(network.stations.iter().filter_map(|station| Some((station.mac, number(&station.node)?))));
+        let last_lane = stations.values().map(|peer: &usize| self.peers[*peer].lane()).max().unwrap_or(Lane::COMMON);
+        let replicate_to = network.replicate_to.iter().filter_map(number).collect();
+        Network { vni: network.vni, mtu: network.mtu, tap: Arc::clone(tap), stations, replicate_to, last_lane }
     }
 
     /// What the tables follow from.
@@ -153,12 +201,12 @@ impl Forwarding {
 
     /// The peer that a session's index belongs to.
     pub(crate) fn peer_of_session(&self, receiver: u32) -> Option<usize> {
-        self.by_index.get(&(receiver >> SESSION_BITS)).copied()
+        self.numbers.by_index.get(&(receiver >> SESSION_BITS)).copied()
     }
 
     /// The peer with this key.
     pub(crate) fn peer_with_key(&self, key: PublicKey) -> Option<usize> {
-        self.by_key.get(&key).copied()
+        self.numbers.by_key.get(&key).copied()
     }
 
     /// The network with this number.
@@ -166,15 +214,15 @@ impl Forwarding {
         self.by_vni.get(&vni).copied()
     }
 
-    /// The last of the lanes that frames of a network may wait in.
-    pub(crate) fn last_lane(&self, network: &Network) -> Lane {
-        network.stations().map(|(_, peer)| self.peers[peer].lane()).max().unwrap_or(Lane::COMMON)
+    /// The peer that the tables have at this address.
+    pub(crate) fn peer_at(&self, endpoint: SocketAddr) -> Option<&Peer> {
+        self.numbers.by_endpoint.get(&endpoint).map(|number| &*self.peers[*number])
     }
 
     /// What is told about the networks.
     pub(crate) fn network_status(&self) -> Vec<NetworkStatus> {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let status = |network: &Network| NetworkStatus {
+        let status = |network: &Arc<Network>| NetworkStatus {
             vni: network.vni,
             tap: network.tap.name.clone(),
             mtu: network.mtu,
@@ -183,13 +231,6 @@ impl Forwarding {
         };
         self.networks.iter().map(status).collect()
     }
-}
-
-fn network(network: &control::Network, by_node: &HashMap<NodeId, usize>, taps: &BTreeMap<Vni, Arc<Tap>>) -> Option<Network> {
-    let tap = Arc::clone(taps.get(&network.vni)?);
-    let stations = network.stations.iter().filter_map(|s| Some((s.mac, *by_node.get(&s.node)?))).collect();
-    let replicate_to = network.replicate_to.iter().filter_map(|node| by_node.get(node).copied()).collect();
-    Some(Network { vni: network.vni, mtu: network.mtu, tap, stations, replicate_to })
 }
 
 /// An index of 24 bits in a lane that no peer has. Random, so that messages for an earlier process do not meet a session of this one.

@@ -105,3 +105,6 @@ pub(crate) const MESSAGE_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Most bytes of a private key's file.
 pub(crate) const MAX_KEY_FILE: u64 = 4096;
+
+/// The state file is rewritten when one in this many of its stations has changed.
+pub(crate) const STATIONS_PER_CHANGE: usize = 32;

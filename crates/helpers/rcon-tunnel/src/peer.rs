@@ -8,7 +8,7 @@ mod repeat;
 use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -77,7 +77,13 @@ pub(crate) struct Peer {
     /// Where the tables say that it listens; `None` where they do not.
     configured: ArcSwapOption<SocketAddr>,
     endpoint: ArcSwapOption<SocketAddr>,
-    tunn: Mutex<Tunn>,
+    /// Created on first use from `secret` and `limiter`, as that takes two X25519 operations.
+    tunn: Mutex<Option<Box<Tunn>>>,
+    secret: x25519::StaticSecret,
+    limiter: Arc<RateLimiter>,
+    on_demand: AtomicBool,
+    /// Whether it has a session, or a handshake is in progress.
+    is_active: AtomicBool,
     repeats: Mutex<Repeats>,
     sending: ArcSwapOption<Session>,
     receiving: [ArcSwapOption<Session>; N_SESSIONS],
@@ -154,8 +160,6 @@ struct Noted {
 impl Peer {
     /// A peer without a session. `index` has 24 bits and no other peer's.
     pub(crate) fn new(peer: &control::Peer, index: u32, identity: &Identity, limiter: &Arc<RateLimiter>) -> Self {
-        let key = x25519::PublicKey::from(peer.public_key.0);
-        let tunn = Tunn::new(identity.secret.clone(), key, None, Some(KEEPALIVE_S), index, Some(Arc::clone(limiter)));
         let endpoint = peer.endpoint.map(Arc::new);
         Self {
             node: peer.node,
@@ -164,7 +168,11 @@ impl Peer {
             index,
             configured: ArcSwapOption::new(endpoint.clone()),
             endpoint: ArcSwapOption::new(endpoint),
-            tunn: Mutex::new(tunn),
+            tunn: Mutex::new(None),
+            secret: identity.secret.clone(),
+            limiter: Arc::clone(limiter),
+            on_demand: AtomicBool::new(false),
+            is_active: AtomicBool::new(false),
             repeats: Mutex::default(),
             sending: ArcSwapOption::empty(),
             receiving: std::array::from_fn(|_| ArcSwapOption::empty()),
@@ -227,7 +235,7 @@ impl Peer {
         let now = Instant::now();
         let tunn = self.tunn.locked();
         self.succeeded.store(true, Ordering::Relaxed);
-        let (age, current) = (tunn.time_since_last_handshake(), tunn.current_session());
+        let (age, current) = tunn.as_ref().map(|tunn| (tunn.time_since_last_handshake(), tunn.current_session())).unwrap_or_default();
         drop(tunn);
         // Without an age a handshake may just have been answered, and the peer seals with that already.
         let left = age.map_or(STRAGGLERS, |age| SESSION_LIFE.saturating_sub(age));
@@ -239,6 +247,7 @@ impl Peer {
     }
 
     fn inherit(&mut self, sessions: Vec<Inherited>) {
+        self.is_active.store(!sessions.is_empty(), Ordering::Relaxed);
         self.inherited = sessions;
         self.sending.store(self.heirloom());
     }
@@ -254,6 +263,16 @@ impl Peer {
     /// The session of earlier keys to seal with while there is none of these.
     fn heirloom(&self) -> Option<Arc<Session>> {
         self.heritage().find(|inherited| inherited.seals).map(|inherited| inherited.session)
+    }
+
+    /// Chooses whether a session is kept only while there is traffic. A peer without a configured endpoint always keeps one, as NAT needs that.
+    pub(crate) fn set_on_demand(&self, on_demand: bool) {
+        self.on_demand.store(on_demand && self.configured.load().is_some(), Ordering::Relaxed);
+    }
+
+    /// Whether it needs no handshake and no timer until there is traffic.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.on_demand.load(Ordering::Relaxed) && !self.is_active.load(Ordering::Relaxed)
     }
 
     /// Where its packets wait.
@@ -392,6 +411,7 @@ impl Peer {
         let received = self.noted.received.swap(0, Ordering::Relaxed);
         self.note_talk(sent > 0, received > 0);
         let unanswered = self.talk().unanswered;
+        let needs_session = sent > 0 || received > 0 || !self.on_demand.load(Ordering::Relaxed);
         let (mut messages, is_awaited) = self.with_tunn(CONTROL_MESSAGE, |tunn, scratch, messages| {
             if sent > 0 {
                 tunn.note_sent(usize::try_from(sent).unwrap_or(usize::MAX));
@@ -401,8 +421,8 @@ impl Peer {
             }
             collect(tunn.update_timers(scratch), messages);
             let limit = if tunn.is_initiator() { REKEY_INITIATOR } else { REKEY_RESPONDER };
-            // The tables say that the peer is there, so a session is kept with it, and a handshake that timed out starts again.
-            if !tunn.is_handshake_in_progress() && tunn.time_since_last_handshake().is_none_or(|age| age >= limit) {
+            // A session that is needed is renewed in time, and a handshake that timed out starts again.
+            if needs_session && !tunn.is_handshake_in_progress() && tunn.time_since_last_handshake().is_none_or(|age| age >= limit) {
                 collect(tunn.format_handshake_initiation(scratch, true), messages);
             }
             tunn.is_handshake_in_progress() && (unanswered || tunn.has_queued_packets())
@@ -468,6 +488,7 @@ impl Peer {
             endpoint: self.endpoint(),
             last_handshake_unix_ms: self.last_handshake_unix_ms.load(Ordering::Relaxed),
             connected: self.session().is_some(),
+            idle: self.is_idle(),
             path_mtu: self.path_limit(),
             rx_bytes: self.rx_bytes.load(Ordering::Relaxed),
             tx_bytes: self.tx_bytes.load(Ordering::Relaxed),
@@ -487,17 +508,27 @@ impl Peer {
             large.resize(largest, 0);
             &mut large[..]
         };
-        let mut tunn = self.tunn.locked();
-        let result = act(&mut tunn, scratch, &mut messages);
-        self.publish(&tunn);
+        let mut locked = self.tunn.locked();
+        let tunn: &mut Tunn = locked.get_or_insert_with(|| {
+            let key = x25519::PublicKey::from(self.public_key.0);
+            Box::new(Tunn::new(self.secret.clone(), key, None, None, self.index, Some(Arc::clone(&self.limiter))))
+        });
+        if !self.is_active.load(Ordering::Relaxed) {
+            // The clock of an idle peer has stood still, so its next session would seem to have expired.
+            tunn.set_persistent_keepalive(None);
+            collect(tunn.update_timers(scratch), &mut messages);
+        }
+        tunn.set_persistent_keepalive((!self.on_demand.load(Ordering::Relaxed)).then_some(KEEPALIVE_S));
+        let result = act(tunn, scratch, &mut messages);
+        self.publish(tunn);
         self.repeats.locked().note(&messages, Instant::now());
-        drop(tunn);
+        drop(locked);
         let bytes: usize = messages.iter().map(<[u8]>::len).sum();
         self.tx_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         (messages, result)
     }
 
-    fn publish(&self, tunn: &MutexGuard<'_, Tunn>) {
+    fn publish(&self, tunn: &Tunn) {
         for (slot, session) in self.receiving.iter().zip(tunn.sessions()) {
             if !same(&slot.load(), session) {
                 slot.store(session.clone());
@@ -505,6 +536,8 @@ impl Peer {
         }
         let own = tunn.current_session().inspect(|_| _ = self.renewed.get_or_init(Instant::now));
         let current = own.or_else(|| self.heirloom());
+        let is_active = current.is_some() || tunn.is_handshake_in_progress() || tunn.sessions().iter().any(Option::is_some);
+        self.is_active.store(is_active, Ordering::Relaxed);
         if !same(&self.sending.load(), &current) {
             if current.is_some() {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);

@@ -190,6 +190,10 @@ impl Batch<'_> {
             self.session = self.find_session(receiver, from);
         }
         if self.session.is_none() {
+            // The sender has a session that this node has forgotten, and would take 15 s to notice.
+            if let Some(peer) = self.forwarding.peer_at(from).filter(|peer| peer.is_idle()) {
+                send_messages(self.shared, from, &peer.initiate());
+            }
             return self.shared.drops.count(DropReason::UnknownSession);
         }
         self.sealed[self.waiting] = range;

@@ -11,7 +11,7 @@ use crate::{
     control_server::{self, Service},
     datapath::Datapath,
     handover::Inherited,
-    state_file,
+    state_file::{self, StateFile},
     threads::{Outcome, wait_readable},
 };
 
@@ -57,7 +57,7 @@ impl Tunnel {
                 None
             }
         });
-        let service = Arc::new(Service { datapath, outcome, state_file: options.state_file, keeping: Mutex::new(()), sockets });
+        let service = Arc::new(Service { datapath, outcome, state_file: Mutex::new(StateFile::new(options.state_file)), sockets });
         let serving = Arc::clone(&service);
         let server = thread::Builder::new()
             .name("control".to_owned())

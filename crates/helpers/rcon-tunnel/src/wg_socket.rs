@@ -50,6 +50,7 @@ fn describe_peer(peer: &PeerStatus, answer: &mut String) {
     }
     let (seconds, milliseconds) = (peer.last_handshake_unix_ms / 1000, peer.last_handshake_unix_ms % 1000);
     let _ = writeln!(answer, "last_handshake_time_sec={seconds}\nlast_handshake_time_nsec={}", milliseconds * 1_000_000);
-    let _ = writeln!(answer, "rx_bytes={}\ntx_bytes={}\npersistent_keepalive_interval={KEEPALIVE_S}", peer.rx_bytes, peer.tx_bytes);
+    let keepalive = if peer.idle { 0 } else { KEEPALIVE_S };
+    let _ = writeln!(answer, "rx_bytes={}\ntx_bytes={}\npersistent_keepalive_interval={keepalive}", peer.rx_bytes, peer.tx_bytes);
     let _ = writeln!(answer, "allowed_ip={}/32\nprotocol_version=1", peer.vtep);
 }

@@ -6,3 +6,4 @@ mod fail_closed;
 mod fairness;
 mod interop;
 mod lab;
+mod updates;

@@ -65,7 +65,7 @@ pub use interface::{ContainerInterface, InterfaceSettings};
 pub use listeners::{listening_tcp_ports, tcp_listeners};
 pub use policy::{PolicySupport, policy_support};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
-pub use rcon_packet::control::{DropReason as TunnelDrop, Status as TunnelStatus, Tables as TunnelTables};
+pub use rcon_packet::control::{DropReason as TunnelDrop, Status as TunnelStatus, Tables as TunnelTables, TablesUpdate as TunnelUpdate};
 pub use rcon_packet::{
     lookup::Answer as NameAnswer,
     probe::{Heard, SECRET as PROBE_SECRET},
@@ -75,6 +75,6 @@ pub use report::{Problem, Report};
 pub use ruleset::assess_firewall;
 pub use throughput::Transferred;
 pub use traffic::{Counters, NetworkTraffic};
-pub use tunnel_tables::tunnel_tables;
+pub use tunnel_tables::{TunnelTablesCache, tunnel_tables};
 pub use user_namespace::user_namespace;
 pub use wireguard::{WireguardDevice, WireguardPeer, private_key as wireguard_private_key};

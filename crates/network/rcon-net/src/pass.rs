@@ -26,10 +26,10 @@ use rcon_types::{ContainerId, Failure, FailureKind, Revision};
 
 use self::{
     planning::{Belief, Plan},
-    problems::{add_failures, add_gaps, incomplete, incomplete_endpoints},
+    problems::{add_failures, add_gaps, adds_no_gap, incomplete, incomplete_endpoints, reaches_every_endpoint},
 };
 use crate::{
-    NetError, Options, Problem, Report, WireguardPeer, announce,
+    NetError, Options, Problem, Report, TunnelTablesCache, WireguardPeer, announce,
     applied::AppliedStore,
     execute::{Hands, Outcome},
     foreign::ForeignFirewall,
@@ -39,7 +39,7 @@ use crate::{
     news::{Names, News},
     observe,
     reading::{self, RawKind},
-    tunnel_tables, wireguard,
+    wireguard,
 };
 
 /// The network as this process holds it between passes.
@@ -50,6 +50,7 @@ pub(crate) struct Network {
     options: Options,
     /// What the kernel's WireGuard was told last.
     peers: Option<Tables>,
+    tables: TunnelTablesCache,
     foreign: ForeignFirewall,
     pub(crate) applied: AppliedStore,
     /// Announcements of addresses that are reached through `rcond tunnel`, which is told of them after the pass.
@@ -64,6 +65,8 @@ pub(crate) struct Network {
     belief: Option<Belief>,
     passes: u64,
     full_passes: u64,
+    /// Whether the last pass had an address and a key for the host of every endpoint.
+    reaches_all: bool,
     /// Counts the namespaces of all overlays that were opened: whoever listens to the last one must listen anew.
     pub(crate) overlays_opened: u64,
 }
@@ -89,6 +92,7 @@ impl Network {
             applied: AppliedStore::new(options.run_dir.join("interfaces")),
             options,
             peers: None,
+            tables: TunnelTablesCache::default(),
             foreign: ForeignFirewall::default(),
             unannounced: Vec::new(),
             left: BTreeSet::new(),
@@ -97,6 +101,7 @@ impl Network {
             belief: None,
             passes: 0,
             full_passes: 0,
+            reaches_all: false,
             overlays_opened: 0,
         })
     }
@@ -238,6 +243,8 @@ impl Network {
         }
         self.foreign.assess(&mut self.hands.host, &desired);
         facts.tracking.vxlan = self.foreign.tracks_vxlan();
+        let last = self.trusted().filter(|_| self.reaches_all).zip(changes.as_ref());
+        let still_reaches_all = last.is_some_and(|(belief, changes)| adds_no_gap(&belief.desired, &desired, changes));
         let plan = match (self.belief.take(), changes) {
             (Some(belief), Some(changes)) => self.plan_changes(&desired, &facts, belief, changes)?,
             (belief, _) => self.plan_all(&desired, &facts, belief)?,
@@ -251,7 +258,10 @@ impl Network {
         let endpoints = incomplete_endpoints(&outcome, &desired);
         let listens = self.peers.is_some() && self.hands.overlay.is_some();
         add_failures(outcome, &desired, &encrypted, &mut problems);
-        add_gaps(&desired, &mut problems);
+        self.reaches_all = still_reaches_all || reaches_every_endpoint(&desired);
+        if !self.reaches_all {
+            add_gaps(&desired, &mut problems);
+        }
         if !trusting {
             // A change between the first read and the look at our own tables counts as seen, and causes no further pass.
             self.foreign.read_nftables(&mut self.hands.host);
@@ -263,7 +273,7 @@ impl Network {
     }
 
     /// Carries out the steps, and what follows from them.
-    fn execute(&mut self, plan: &Plan, desired: &HostNetwork, trusting: bool) -> Outcome {
+    fn execute(&mut self, plan: &Plan, desired: &Arc<HostNetwork>, trusting: bool) -> Outcome {
         let Plan { wanted, observed, steps, .. } = plan;
         for step in steps {
             // A container that starts without a manager gets its last endpoint again.
@@ -335,9 +345,11 @@ impl Network {
     }
 
     /// Tells the kernel's WireGuard its peers, where it is the backend: when they changed, or when nothing is trusted.
-    fn push_peers(&mut self, desired: &HostNetwork, trusting: bool) -> Result<(), NetError> {
+    fn push_peers(&mut self, desired: &Arc<HostNetwork>, trusting: bool) -> Result<(), NetError> {
         let kernel = desired.node.backend == EncryptedBackend::Kernel;
-        let tables = kernel.then(|| tunnel_tables(desired, Revision(0), &self.options.private_key_file)).flatten();
+        let tables = kernel.then(|| self.tables.compute(desired, Revision(0), &self.options.private_key_file)).flatten();
+        // WireGuard knows no endpoints of containers, and configuring it reads all its peers.
+        let tables = tables.map(|tables| Tables { networks: Vec::new(), ..tables });
         if trusting && self.peers == tables {
             return Ok(());
         }

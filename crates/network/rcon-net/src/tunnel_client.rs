@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use rcon_packet::control::{self, Command, Endpoint, FramingError, HEADER_BYTES, Reply, Request, Status, Tables};
+use rcon_packet::control::{self, Command, Endpoint, FramingError, HEADER_BYTES, Reply, Request, Status, Tables, TablesUpdate};
 use rcon_types::{Failure, FailureKind, Revision};
 use thiserror::Error;
 use tokio::{
@@ -63,6 +63,39 @@ pub async fn set_tables(stream: &mut UnixStream, tables: Tables) -> Result<Revis
 pub async fn status(stream: &mut UnixStream) -> Result<Status, TunnelClientError> {
     match ask(stream, Command::Status).await? {
         Reply::Status(status) => Ok(*status),
+        _ => Err(TunnelClientError::Confused),
+    }
+}
+
+/// The same without the idle peers.
+///
+/// # Errors
+/// When the tunnel does not answer, or is too old to know the request.
+pub async fn active_status(stream: &mut UnixStream) -> Result<Status, TunnelClientError> {
+    match ask(stream, Command::ActiveStatus).await? {
+        Reply::Status(status) => Ok(*status),
+        _ => Err(TunnelClientError::Confused),
+    }
+}
+
+/// Changes the tables in force; packets follow the result when this returns.
+///
+/// # Errors
+/// When the tunnel has other tables than the update's base, does not answer, or is too old to know the request.
+pub async fn update_tables(stream: &mut UnixStream, update: TablesUpdate) -> Result<(), TunnelClientError> {
+    match ask(stream, Command::UpdateTables(Box::new(update))).await? {
+        Reply::Applied { .. } => Ok(()),
+        _ => Err(TunnelClientError::Confused),
+    }
+}
+
+/// Chooses whether sessions are kept only while there is traffic.
+///
+/// # Errors
+/// When the tunnel does not answer, or is too old to know the request.
+pub async fn set_on_demand(stream: &mut UnixStream, on_demand: bool) -> Result<(), TunnelClientError> {
+    match ask(stream, Command::SetOnDemand(on_demand)).await? {
+        Reply::OnDemandSet => Ok(()),
         _ => Err(TunnelClientError::Confused),
     }
 }

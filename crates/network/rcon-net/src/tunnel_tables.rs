@@ -4,9 +4,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::Path,
+    sync::Arc,
 };
 
-use rcon_netplan::{HostNetwork, OverlayNetwork, names};
+use rcon_netplan::{HostNetwork, OverlayNetwork, changes::differing_keys, names};
 use rcon_packet::control::{MAX_NETWORKS, MAX_PEERS, MAX_STATIONS, Network, Peer, PublicKey, Station, Tables};
 use rcon_types::{MacAddr, NodeId, Revision};
 
@@ -18,11 +19,11 @@ use rcon_types::{MacAddr, NodeId, Revision};
 #[must_use]
 pub fn tunnel_tables(desired: &HostNetwork, revision: Revision, private_key_file: &Path) -> Option<Tables> {
     let vtep = desired.node.vtep?;
-    let encrypted: Vec<&OverlayNetwork> = desired.networks.values().filter(|network| network.encrypted).take(MAX_NETWORKS).collect();
+    let encrypted: Vec<&OverlayNetwork> = encrypted(desired).take(MAX_NETWORKS).collect();
     if encrypted.is_empty() && !desired.listens {
         return None;
     }
-    let peers = peers(desired);
+    let peers: Vec<Peer> = peers(desired).into_values().collect();
     let networks = encrypted.into_iter().map(|wanted| network(wanted, &peers)).collect();
     Some(Tables {
         cluster: desired.node.cluster,
@@ -31,9 +32,54 @@ pub fn tunnel_tables(desired: &HostNetwork, revision: Revision, private_key_file
         private_key_file: private_key_file.to_path_buf(),
         vtep,
         listen_port: desired.node.encrypted_port,
-        peers: peers.into_values().collect(),
+        peers,
         networks,
     })
+}
+
+/// Computes [`tunnel_tables`] from the last ones, by replacing the networks that have changed.
+#[derive(Debug, Default)]
+pub struct TunnelTablesCache(Option<(Arc<HostNetwork>, Tables)>);
+
+impl TunnelTablesCache {
+    /// The same as [`tunnel_tables`]. The key file must be the same in all calls.
+    pub fn compute(&mut self, desired: &Arc<HostNetwork>, revision: Revision, private_key_file: &Path) -> Option<Tables> {
+        let updated = self.0.take().and_then(|(old, tables)| update(Tables { revision, ..tables }, &old, desired));
+        let tables = updated.or_else(|| tunnel_tables(desired, revision, private_key_file))?;
+        self.0 = Some((Arc::clone(desired), tables.clone()));
+        Some(tables)
+    }
+}
+
+/// Turns the tables of `old` into those of `new`; `None` if the peers or the number of networks may differ.
+fn update(mut tables: Tables, old: &HostNetwork, new: &HostNetwork) -> Option<Tables> {
+    let has_same_count = [old, new].into_iter().all(|desired| encrypted(desired).count() == tables.networks.len());
+    if !has_same_count || (&old.node, old.listens, &old.hosts) != (&new.node, new.listens, &new.hosts) {
+        return None;
+    }
+    let mut left = Vec::new();
+    for ((before, after), table) in encrypted(old).zip(encrypted(new)).zip(&mut tables.networks) {
+        if (before.vni, before.mtu, &before.remote) == (after.vni, after.mtu, &after.remote) {
+            continue;
+        }
+        let changed = differing_keys(&before.remote, &after.remote);
+        if !changed.iter().filter_map(|id| after.remote.get(id)).all(|endpoint| is_peer(&tables.peers, endpoint.node)) {
+            return None;
+        }
+        left.extend(changed.iter().filter_map(|id| before.remote.get(id)).map(|endpoint| endpoint.node));
+        *table = network(after, &tables.peers);
+    }
+    let stays = |node: &NodeId| tables.networks.iter().any(|network| network.replicate_to.binary_search(node).is_ok());
+    left.iter().all(stays).then_some(tables)
+}
+
+fn encrypted(desired: &HostNetwork) -> impl Iterator<Item = &OverlayNetwork> {
+    desired.networks.values().filter(|network| network.encrypted)
+}
+
+/// `peers` are in the order of their nodes.
+fn is_peer(peers: &[Peer], node: NodeId) -> bool {
+    peers.binary_search_by_key(&node, |peer| peer.node).is_ok()
 }
 
 /// The nodes on encrypted networks that no packet can be sealed for, or taken from.
@@ -50,7 +96,7 @@ pub(crate) fn is_full(desired: &HostNetwork) -> bool {
 
 /// Every node that shares an encrypted network with this one.
 fn sharing(desired: &HostNetwork) -> BTreeSet<NodeId> {
-    desired.networks.values().filter(|network| network.encrypted).flat_map(OverlayNetwork::remote_nodes).collect()
+    encrypted(desired).flat_map(OverlayNetwork::remote_nodes).collect()
 }
 
 /// Those of them that can be spoken to. Keys and tunnel addresses tell them apart, so the first one has what two claim.
@@ -74,15 +120,16 @@ fn peer(desired: &HostNetwork, node: NodeId) -> Option<Peer> {
     Some(Peer { node, public_key: PublicKey(host.wireguard_public_key?), endpoint, vtep: host.vtep? })
 }
 
-fn network(wanted: &OverlayNetwork, peers: &BTreeMap<NodeId, Peer>) -> Network {
-    let remote = wanted.remote.values().filter(|endpoint| peers.contains_key(&endpoint.node) && !endpoint.mac.is_multicast());
+fn network(wanted: &OverlayNetwork, peers: &[Peer]) -> Network {
+    let (replicate_to, unknown): (Vec<NodeId>, Vec<NodeId>) = wanted.remote_nodes().into_iter().partition(|node| is_peer(peers, *node));
+    let remote = wanted.remote.values().filter(|endpoint| unknown.binary_search(&endpoint.node).is_err() && !endpoint.mac.is_multicast());
     let stations: BTreeMap<MacAddr, NodeId> = remote.map(|endpoint| (endpoint.mac, endpoint.node)).collect();
     Network {
         vni: wanted.vni,
         tap: names::tap(wanted.vni),
         mtu: wanted.mtu.of_network(),
         stations: stations.into_iter().take(MAX_STATIONS).map(|(mac, node)| Station { mac, node }).collect(),
-        replicate_to: wanted.remote_nodes().into_iter().filter(|node| peers.contains_key(node)).collect(),
+        replicate_to,
     }
 }
 
@@ -127,6 +174,25 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn cached_tables_and_their_updates_are_the_whole_tables(
+            hosts in prop::collection::vec(host(), 5),
+            rounds in prop::collection::vec((0_u8..3, prop::collection::vec((0_u8..5, 0_u8..6), 0..4), prop::option::weighted(0.1, host())), 1..40),
+        ) {
+            let (mut desired, mut cache, key) = (HostNetwork::default(), TunnelTablesCache::default(), Path::new("/key"));
+            (desired.node.vtep, desired.listens) = (Some(Ipv4Addr::new(100, 96, 0, 9)), true);
+            desired.hosts = (0_u8..).zip(hosts).map(|(number, host)| (NodeId::from_bytes([number; 16]), host)).collect();
+            let mut applied = ValidTables::try_from(tunnel_tables(&desired, Revision(0), key).unwrap()).unwrap();
+            for (revision, (number, remote, host)) in (1..).map(Revision).zip(rounds) {
+                let changed = OverlayNetwork { encrypted: remote.len() != 3, ..network(number, 1370, &remote) };
+                desired.networks.insert(NetworkId::from_bytes([number; 16]), changed);
+                desired.hosts.extend(host.map(|host| (NodeId::from_bytes([number; 16]), host)));
+                let cached = cache.compute(&Arc::new(desired.clone()), revision, key).unwrap();
+                applied = applied.updated(&crate::TunnelUpdate::between(applied.get(), &cached).unwrap()).unwrap();
+                prop_assert_eq!(applied.get(), &tunnel_tables(&desired, revision, key).unwrap());
+            }
+        }
+
         #[test]
         fn the_tunnel_takes_its_tables_whatever_other_nodes_say(
             hosts in prop::collection::vec(host(), 0..6),

@@ -6,18 +6,36 @@
 mod bpf;
 mod program;
 
-use std::{collections::HashMap, io, os::fd::AsFd};
+use std::{
+    collections::HashMap,
+    io,
+    os::fd::AsFd,
+    sync::{Arc, Weak},
+};
 
-use self::{bpf::Map, program::Key};
-use crate::{forwarding::Forwarding, limits::STEERED_STATIONS};
+use rcon_types::{MacAddr, Vni};
+
+use self::bpf::Map;
+use crate::{
+    forwarding::{Forwarding, Network},
+    limits::STEERED_STATIONS,
+};
 
 /// The kernel's map from stations to the first queues of their lanes.
 #[derive(Debug)]
 pub(crate) struct Steering {
     map: Map,
     /// What is in it.
-    known: HashMap<Key, u32>,
+    known: HashMap<Vni, Steered>,
     threads: usize,
+}
+
+/// The entries of one network.
+#[derive(Debug, Default)]
+struct Steered {
+    queues: HashMap<MacAddr, u32>,
+    /// The network, if all its stations have their entries.
+    complete: Weak<Network>,
 }
 
 impl Steering {
@@ -31,14 +49,12 @@ impl Steering {
 
     /// Makes the map say what the tables say, and gives each TAP its program.
     pub(crate) fn follow(&mut self, forwarding: &Forwarding) -> io::Result<()> {
-        let wanted = self.wanted(forwarding);
-        for (key, _) in self.known.extract_if(|key, _| !wanted.contains_key(key)) {
-            self.map.remove(&key)?;
+        for (vni, gone) in self.known.extract_if(|vni, _| forwarding.network(*vni).is_none()) {
+            gone.queues.keys().try_for_each(|mac| self.map.remove(&program::key(vni, *mac)))?;
         }
-        for (key, queue) in wanted {
-            if self.known.get(&key) != Some(&queue) {
-                self.map.insert(&key, queue)?;
-                self.known.insert(key, queue);
+        for network in &forwarding.networks {
+            if self.known.get(&network.vni).is_none_or(|known| !known.complete.ptr_eq(&Arc::downgrade(network))) {
+                self.follow_network(forwarding, network)?;
             }
         }
         for network in forwarding.networks.iter().filter(|network| !network.tap.is_steered()) {
@@ -48,12 +64,26 @@ impl Steering {
         Ok(())
     }
 
-    fn wanted(&self, forwarding: &Forwarding) -> HashMap<Key, u32> {
-        let stations = forwarding.networks.iter().flat_map(|network| network.stations().map(move |station| (network, station)));
-        let steered = stations.filter_map(|(network, (mac, peer))| {
+    fn follow_network(&mut self, forwarding: &Forwarding, network: &Arc<Network>) -> io::Result<()> {
+        let others: usize = self.known.iter().filter(|(vni, _)| **vni != network.vni).map(|(_, known)| known.queues.len()).sum();
+        let steered = network.stations().filter_map(|(mac, peer)| {
             let queues = forwarding.peers[peer].lane().queues(self.threads);
-            network.tap.queue(queues.end - 1).map(|_| (program::key(network.vni, mac), queues.start as u32))
+            network.tap.queue(queues.end - 1).map(|_| (mac, queues.start as u32))
         });
-        steered.take(STEERED_STATIONS as usize).collect()
+        let wanted: HashMap<MacAddr, u32> = steered.take((STEERED_STATIONS as usize).saturating_sub(others)).collect();
+        let known = self.known.entry(network.vni).or_default();
+        for (mac, _) in known.queues.extract_if(|mac, _| !wanted.contains_key(mac)) {
+            self.map.remove(&program::key(network.vni, mac))?;
+        }
+        for (mac, queue) in wanted {
+            if known.queues.get(&mac) != Some(&queue) {
+                self.map.insert(&program::key(network.vni, mac), queue)?;
+                known.queues.insert(mac, queue);
+            }
+        }
+        if known.queues.len() == network.stations().count() {
+            known.complete = Arc::downgrade(network);
+        }
+        Ok(())
     }
 }

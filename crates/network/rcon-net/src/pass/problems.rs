@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use rcon_netplan::{HostNetwork, RemoteHost, Scope};
+use rcon_netplan::{Changes, HostNetwork, RemoteHost, Scope};
 use rcon_packet::control::MAX_PEERS;
 use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId, NodeId};
 
@@ -53,7 +53,7 @@ pub(super) fn add_failures(outcome: Outcome, desired: &HostNetwork, encrypted: &
 }
 
 /// The usual case, which is quicker to check than each node of each network.
-fn reaches_every_endpoint(desired: &HostNetwork) -> bool {
+pub(super) fn reaches_every_endpoint(desired: &HostNetwork) -> bool {
     let (Some(own_address), Some(own_vtep)) = (desired.node.data_address, desired.node.vtep) else { return false };
     let (mut keys, mut vteps) = (HashSet::with_capacity(desired.hosts.len()), HashSet::with_capacity(desired.hosts.len()));
     let is_complete = |host: &RemoteHost| {
@@ -67,11 +67,14 @@ fn reaches_every_endpoint(desired: &HostNetwork) -> bool {
         && desired.networks.values().flat_map(|network| network.remote.values()).all(|endpoint| nodes.contains(&endpoint.node))
 }
 
+/// Whether `new` reaches every endpoint, given that `old` does.
+pub(super) fn adds_no_gap(old: &HostNetwork, new: &HostNetwork, changes: &Changes) -> bool {
+    let mut endpoints = changes.networks.iter().filter_map(|id| new.networks.get(id)).flat_map(|network| network.remote.values());
+    (&old.node, &old.hosts) == (&new.node, &new.hosts) && endpoints.all(|endpoint| new.hosts.contains_key(&endpoint.node))
+}
+
 /// What is wanted and cannot be, because an address is not known.
 pub(super) fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
-    if reaches_every_endpoint(desired) {
-        return;
-    }
     let unreachable = tunnel_tables::unreachable(desired);
     let is_full = tunnel_tables::is_full(desired);
     for (id, network) in &desired.networks {

@@ -1,7 +1,7 @@
 //! The protocol between `rcond` and `rcond tunnel`: requests and replies as JSON, each behind its length, over a unix socket.
 //!
 //! `rcond` connects, writes one [`Request`], reads one [`Reply`], and may go on with the next on the same connection. The
-//! whole table is sent each time ([`Tables`]); the tunnel makes the difference. Private keys never travel here, only the
+//! tunnel gets whole [`Tables`] at first, and then a [`TablesUpdate`] for each change. Private keys never travel here, only the
 //! path of the file that holds one; keys of sessions do, from a tunnel to its successor. Every message is bounded by [`MAX_MESSAGE_BYTES`] and checked before it is trusted.
 
 mod framing;
@@ -9,6 +9,7 @@ mod handover;
 mod key;
 mod status;
 mod tables;
+mod update;
 
 pub use framing::{FramingError, HEADER_BYTES, MAX_MESSAGE_BYTES, body_length, decode, encode};
 pub use handover::{HandedPeer, HandedSession, SessionKey};
@@ -17,6 +18,7 @@ pub use status::{DropReason, Drops, NetworkStatus, PeerStatus, Status};
 pub use tables::{
     MAX_NETWORKS, MAX_PEERS, MAX_STATIONS, MAX_TAP_NAME_BYTES, MTU_RANGE, Network, Origin, Peer, Station, Tables, TablesError, ValidTables,
 };
+pub use update::TablesUpdate;
 
 use std::net::SocketAddr;
 
@@ -66,6 +68,15 @@ pub enum Command {
     /// Unknown keys are ignored. The endpoints are not stored, and a peer that roams is followed as before. An older tunnel answers
     /// with [`Reply::Failed`].
     SetEndpoints(Vec<Endpoint>),
+    /// As [`Command::SetTables`] with the result of this update. Refused unless the tables in force are its base.
+    ///
+    /// An older tunnel answers this and the following commands with [`Reply::Failed`], and closes the connection.
+    UpdateTables(Box<TablesUpdate>),
+    /// Whether peers with a configured endpoint get handshakes and keepalives only while there is traffic; answered with
+    /// [`Reply::OnDemandSet`]. It is not stored: a new process starts a handshake with every peer.
+    SetOnDemand(bool),
+    /// As [`Command::Status`], without the peers that are [idle](PeerStatus::idle).
+    ActiveStatus,
 }
 
 /// Where to send to a peer.
@@ -101,6 +112,8 @@ pub enum Reply {
     Stopping,
     /// Packets go to the new endpoints.
     EndpointsSet,
+    /// The setting is in force.
+    OnDemandSet,
     /// The request was not carried out; nothing changed.
     Failed(Failure),
 }

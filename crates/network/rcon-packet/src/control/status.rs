@@ -113,6 +113,9 @@ pub struct PeerStatus {
     pub last_handshake_unix_ms: u64,
     /// Whether there is a session now, so that frames are sent.
     pub connected: bool,
+    /// Whether it has neither a session nor a handshake because there is no traffic for it.
+    #[serde(default)]
+    pub idle: bool,
     /// The largest packet of a container that the path carries, where that is less than its networks' MTU.
     #[serde(default)]
     pub path_mtu: Option<u32>,

@@ -1,7 +1,7 @@
 //! All that the tunnel must know: who its peers are, and which stations live behind them.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, SocketAddr},
     ops::RangeInclusive,
     path::PathBuf,
@@ -11,7 +11,7 @@ use rcon_types::{ClusterId, Failure, FailureKind, MacAddr, Mtu, NodeId, Revision
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::PublicKey;
+use super::{PublicKey, TablesUpdate};
 
 /// Most peers in one set of tables.
 pub const MAX_PEERS: usize = 4096;
@@ -49,7 +49,7 @@ pub struct Tables {
 }
 
 /// Which state of which cluster tables follow from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// As in [`Tables`].
     pub cluster: Option<ClusterId>,
@@ -77,15 +77,23 @@ impl Tables {
     /// Whether packets would go the same ways: only the revision may differ.
     #[must_use]
     pub fn lead_as(&self, other: &Self) -> bool {
-        let Self { cluster, epoch, revision: _, private_key_file, vtep, listen_port, peers, networks } = self;
+        self.has_settings_of(other) && (&self.peers, &self.networks) == (&other.peers, &other.networks)
+    }
+
+    pub(super) fn networks_by_vni(&self) -> BTreeMap<Vni, &Network> {
+        self.networks.iter().map(|network| (network.vni, network)).collect()
+    }
+
+    /// Whether only the revision, the peers and the networks may differ.
+    pub(super) fn has_settings_of(&self, other: &Self) -> bool {
+        let Self { cluster, epoch, revision: _, private_key_file, vtep, listen_port, peers: _, networks: _ } = self;
         (cluster, epoch, private_key_file, vtep, listen_port)
             == (&other.cluster, &other.epoch, &other.private_key_file, &other.vtep, &other.listen_port)
-            && (peers, networks) == (&other.peers, &other.networks)
     }
 }
 
 /// Another node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Peer {
     /// Which.
@@ -116,7 +124,7 @@ pub struct Network {
 }
 
 /// An endpoint of a network on another node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Station {
     /// Its Ethernet address, never a group.
@@ -182,6 +190,9 @@ pub enum TablesError {
     /// The key's path must not depend on the working directory.
     #[error("the path of the private key is not absolute")]
     RelativeKeyPath,
+    /// An update for other tables.
+    #[error("the update is for another configuration")]
+    OtherBase,
 }
 
 impl TablesError {
@@ -202,6 +213,19 @@ impl ValidTables {
     pub const fn get(&self) -> &Tables {
         &self.0
     }
+
+    /// The tables after an update, whose base the caller has compared. While the peers stay, only what differs is checked.
+    ///
+    /// # Errors
+    /// When the update removes what is not there, or the result is not valid.
+    pub fn updated(&self, update: &TablesUpdate) -> Result<Self, TablesError> {
+        let tables = update.applied_to(self.0.clone()).ok_or(TablesError::OtherBase)?;
+        if !update.peers.is_empty() {
+            return Self::try_from(tables);
+        }
+        check_networks(&tables, &self.0.networks_by_vni())?;
+        Ok(Self(tables))
+    }
 }
 
 impl TryFrom<Tables> for ValidTables {
@@ -215,18 +239,22 @@ impl TryFrom<Tables> for ValidTables {
             return Err(TablesError::RelativeKeyPath);
         }
         limit("peers", tables.peers.len(), MAX_PEERS)?;
-        limit("networks", tables.networks.len(), MAX_NETWORKS)?;
         unique("node", tables.peers.iter().map(|p| p.node))?;
         unique("public key", tables.peers.iter().map(|p| p.public_key))?;
         unique("tunnel address", tables.peers.iter().map(|p| p.vtep).chain([tables.vtep]))?;
-        unique("network", tables.networks.iter().map(|n| n.vni))?;
-        unique("interface", tables.networks.iter().map(|n| n.tap.as_str()))?;
-        let nodes: BTreeSet<NodeId> = tables.peers.iter().map(|p| p.node).collect();
-        for network in &tables.networks {
-            check_network(network, &nodes)?;
-        }
+        check_networks(&tables, &BTreeMap::new())?;
         Ok(Self(tables))
     }
+}
+
+/// The networks in `checked` are known to be valid with these peers.
+fn check_networks(tables: &Tables, checked: &BTreeMap<Vni, &Network>) -> Result<(), TablesError> {
+    limit("networks", tables.networks.len(), MAX_NETWORKS)?;
+    unique("network", tables.networks.iter().map(|n| n.vni))?;
+    unique("interface", tables.networks.iter().map(|n| n.tap.as_str()))?;
+    let nodes: BTreeSet<NodeId> = tables.peers.iter().map(|p| p.node).collect();
+    let mut unchecked = tables.networks.iter().filter(|network| checked.get(&network.vni) != Some(network));
+    unchecked.try_for_each(|network| check_network(network, &nodes))
 }
 
 fn check_network(network: &Network, nodes: &BTreeSet<NodeId>) -> Result<(), TablesError> {

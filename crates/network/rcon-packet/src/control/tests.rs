@@ -133,3 +133,41 @@ proptest! {
         prop_assert_eq!(PublicKey(bytes).to_string().parse::<PublicKey>().unwrap(), PublicKey(bytes));
     }
 }
+
+prop_compose! {
+    /// Sorted tables. A station may be on a node that is no peer.
+    fn any_tables()(
+        revision in 0_u64..9,
+        last_peer in 4_u8..7,
+        networks in prop::collection::btree_map(4096_u32..4099, (1370_u32..1372, prop::collection::btree_map(0_u8..4, 2_u8..6, 0..3)), 0..3),
+    ) -> Tables {
+        let networks = networks.into_iter().map(|(vni, (mtu, stations))| Network {
+            mtu: Mtu(mtu),
+            stations: stations.iter().map(|(mac, on)| Station { mac: MacAddr([2, 0, 0, 0, 0, *mac]), node: node(*on) }).collect(),
+            replicate_to: (2_u8..6).filter(|number| stations.values().any(|on| on == number)).map(node).collect(),
+            ..network(vni)
+        });
+        Tables { revision: Revision(revision), peers: (2..=last_peer).map(peer).collect(), networks: networks.collect(), ..tables() }
+    }
+}
+
+proptest! {
+    #[test]
+    fn updates_give_the_same_tables_and_errors_as_whole_tables(rounds in prop::collection::vec(any_tables(), 1..12)) {
+        let mut current = ValidTables::try_from(tables()).unwrap();
+        for next in rounds {
+            let sent = encode(&TablesUpdate::between(current.get(), &next).unwrap()).unwrap();
+            let updated = current.updated(&decode(&sent[HEADER_BYTES..]).unwrap());
+            prop_assert_eq!(&updated, &ValidTables::try_from(next));
+            current = updated.unwrap_or(current);
+        }
+    }
+}
+
+#[test]
+fn an_update_needs_the_same_settings_and_what_it_removes() {
+    assert_eq!(TablesUpdate::between(&tables(), &Tables { epoch: 2, ..tables() }), None);
+    let empty = Tables { peers: Vec::new(), networks: Vec::new(), ..tables() };
+    let update = TablesUpdate::between(&tables(), &empty).unwrap();
+    assert_eq!(ValidTables::try_from(empty).unwrap().updated(&update), Err(TablesError::OtherBase));
+}

@@ -164,7 +164,7 @@ impl RelayUse {
         let Some(own) = set.node.as_ref().filter(|own| has_relays && is_well && !own.needs_relay()) else { return Vec::new() };
         let mut watched = by_id(set);
         watched.retain(|_, peer| peer.state() == v1::NodeState::Ready && peer.supports_relay && !is_managed(own, peer));
-        let peers = self.networking.tunnel.all(set).await.into_iter().filter(|peer| watched.contains_key(&peer.node));
+        let peers = self.networking.tunnel.active(set).await.into_iter().filter(|peer| watched.contains_key(&peer.node));
         peers
             .map(|peer| Sample {
                 node: peer.node,

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
+use rcon_net::{Capabilities, HostNet, Problem, Report};
 use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK, Policies};
 use rcon_proto::{cluster_ports::ClusterPort, v1::Assignments};
 use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, Revision};
@@ -28,7 +28,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{debug, warn};
 
-use self::{released::only_leases_were_released, tunnel::SentTables};
+use self::{released::only_leases_were_released, tunnel::TunnelMemory};
 use crate::{
     limits,
     network::{
@@ -44,6 +44,7 @@ use crate::{
         ports::{Ports, kept_from_mesh},
         relays::PathsControl,
         stored_encryptions::StoredEncryptions,
+        tunnel_watch::connects_on_demand,
     },
     session::ledger::{Ledger, only_tasks_differ},
 };
@@ -204,7 +205,7 @@ impl Reconciler {
         let mut watches =
             Watches { sets: self.ledger.watch(), locals: self.locals.watch(), tables: self.attachments.watch(), reports: self.net.watch() };
         let mut backoff = limits::PASS_RETRY;
-        let mut sent = None;
+        let mut tunnel = TunnelMemory::default();
         let wish = Arc::clone(&self.tunnel_wish);
         let _probes = AbortOnDropHandle::new(rcon_spawn::task(self.policies.support.clone().retry(move || wish.look_again())));
         loop {
@@ -213,7 +214,7 @@ impl Reconciler {
             let table = Arc::new(watches.tables.borrow_and_update().clone());
             // After the containers': whoever is on a network of this host finds it here.
             let locals = watches.locals.borrow_and_update().clone();
-            let (whole, next) = self.pass(&set, &table, &locals, &mut sent).await;
+            let (whole, next) = self.pass(&set, &table, &locals, &mut tunnel).await;
             // The pass's own report is no news: taken for such, it would wake the loop for ever.
             watches.reports.mark_unchanged();
             backoff.record(whole);
@@ -221,7 +222,7 @@ impl Reconciler {
             match self.woken(&mut watches, whole.then_some((&*set, &*table)), wait, &stop).await {
                 Some(Wake::Changed) => {}
                 Some(Wake::Recheck) => {
-                    sent = None;
+                    tunnel = TunnelMemory::default();
                     self.desired.clear();
                 }
                 None => return,
@@ -351,12 +352,12 @@ impl Reconciler {
         set: &Arc<Assignments>,
         table: &Arc<Table>,
         locals: &Arc<LocalTable>,
-        sent: &mut Option<SentTables>,
+        tunnel: &mut TunnelMemory,
     ) -> (bool, Option<Duration>) {
         let Prepared { wanted, routes, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
         let storing = self.store_policies(set, &wanted.policies);
         let revision = Revision(set.revision);
-        let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
+        let tables = tunnel.tables.compute(&wanted, revision, &self.private_key_file);
         let paths = self.paths.tables(set, tables.as_ref());
         let mut kernel = true;
         let mut incomplete: BTreeSet<NetworkId>;
@@ -389,7 +390,7 @@ impl Reconciler {
             (published, held)
         };
         let tell = async {
-            let told = if is_userspace { Some(self.tell_tunnel(tables, sent).await) } else { None };
+            let told = if is_userspace { Some(self.tell_tunnel(tables, connects_on_demand(set), &mut tunnel.sent).await) } else { None };
             waits_for_tunnel.store(false, Ordering::Relaxed);
             told
         };

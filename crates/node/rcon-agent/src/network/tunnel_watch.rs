@@ -11,7 +11,10 @@ use std::{
 use rcon_clock::now_ms;
 use rcon_net::{HostNet, TunnelStatus, tunnel_client};
 use rcon_netplan::EncryptedBackend;
-use rcon_proto::v1::{self, Assignments};
+use rcon_proto::{
+    relays::RELAYS_LEVEL,
+    v1::{self, Assignments},
+};
 use rcon_types::{Backoff, NetworkId, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -21,6 +24,16 @@ use crate::network::{helpers::Helper, relays::RelayHelpers, silent_peers::Silent
 const ASK: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
 /// The life of a session without a new handshake (WireGuard's `REJECT_AFTER_TIME`).
 const SESSION_MS: u64 = 180_000;
+
+/// Up to this many peers, the userspace tunnel keeps a session with each. A blocked path then shows before there is traffic.
+const ALWAYS_CONNECTED_PEERS: usize = 128;
+
+/// Whether the userspace tunnel keeps sessions only while there is traffic. Not behind NAT, where peers cannot start a handshake.
+pub(super) fn connects_on_demand(set: &Assignments) -> bool {
+    set.peers.len().max(set.mesh_peers.len()) > ALWAYS_CONNECTED_PEERS
+        && set.cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= RELAYS_LEVEL)
+        && set.node.as_ref().is_some_and(|own| !own.is_behind_nat() && !own.needs_relay())
+}
 
 /// A view of the encrypted datapath.
 #[derive(Clone)]
@@ -40,6 +53,8 @@ pub struct Peer {
     pub node: NodeId,
     /// Whether there is a session now.
     pub connected: bool,
+    /// Whether it has none only because there is no traffic for it.
+    pub idle: bool,
     /// When hands were shaken last, in milliseconds since 1970; 0: never.
     pub last_handshake_ms: u64,
     /// Where it is.
@@ -128,6 +143,7 @@ impl TunnelWatch {
                     Some(Peer {
                         node: NodeId::from_slice(&described.node_id).ok()?,
                         connected: now.saturating_sub(peer.last_handshake_unix_ms) < SESSION_MS,
+                        idle: false,
                         last_handshake_ms: peer.last_handshake_unix_ms,
                         endpoint: peer.endpoint,
                         path_mtu: None,
@@ -142,7 +158,24 @@ impl TunnelWatch {
         }
     }
 
-    /// The names of hosts on an encrypted network that have no session with this one after waiting for them. Those that are down are not
+    /// The same without the idle ones.
+    pub async fn active(&self, set: &Assignments) -> Vec<Peer> {
+        match self.active_on_demand(set).await {
+            Some(peers) => peers,
+            None => self.all(set).await.into_iter().filter(|peer| !peer.idle).collect(),
+        }
+    }
+
+    /// `None` unless the tunnel makes sessions on demand.
+    async fn active_on_demand(&self, set: &Assignments) -> Option<Vec<Peer>> {
+        if self.backend != EncryptedBackend::Userspace || !connects_on_demand(set) {
+            return None;
+        }
+        let mut stream = self.helper.running().await?;
+        tunnel_client::active_status(&mut stream).await.ok().map(from_tunnel)
+    }
+
+    /// The names of hosts on an encrypted network that have no session with this one after waiting for them. Those that are down or idle are not
     /// waited for.
     pub async fn without_handshake(&self, set: &Assignments, network: NetworkId, patience: Duration) -> Missing {
         let mut wanted = hosts(set, network);
@@ -154,13 +187,17 @@ impl TunnelWatch {
             missing.down.extend(down.then(|| name.clone()));
             !down
         });
+        if let Some(active) = self.active_on_demand(set).await {
+            wanted = active.iter().filter(|peer| !peer.connected).filter_map(|peer| wanted.remove_entry(&peer.node)).collect();
+        }
         if wanted.is_empty() {
             return missing;
         }
         let deadline = Instant::now() + patience;
         let mut pause = ASK;
         loop {
-            let connected: BTreeSet<NodeId> = self.all(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
+            let connected: BTreeSet<NodeId> =
+                self.active(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
             let mute = wanted.iter().filter(|(node, _)| !connected.contains(node));
             if !self.silent.should_wait(mute.clone().map(|(node, _)| *node), Instant::now(), deadline) {
                 return Missing { mute: mute.map(|(_, name)| name.clone()).collect(), ..missing };
@@ -193,6 +230,7 @@ fn from_tunnel(status: TunnelStatus) -> Vec<Peer> {
     let peers = status.peers.into_iter().map(|peer| Peer {
         node: peer.node,
         connected: peer.connected,
+        idle: peer.idle,
         last_handshake_ms: peer.last_handshake_unix_ms,
         endpoint: peer.endpoint,
         path_mtu: peer.path_mtu,

@@ -109,6 +109,7 @@ impl Membership {
             ("settings", NodeSettings::remove(&self.parts.data_dir)),
             ("duplicate marker", duplicate::unmark(&self.parts.data_dir)),
             ("tunnel configuration", file::remove(&tunnel_state(&self.parts.data_dir))),
+            ("update of the tunnel configuration", file::remove(&tunnel_state(&self.parts.data_dir).with_extension("update"))),
         ] {
             if let Err(error) = outcome {
                 warn!(%error, "could not remove the {what}");

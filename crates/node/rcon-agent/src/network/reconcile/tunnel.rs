@@ -1,15 +1,26 @@
-//! Gives `rcond tunnel` its tables, unless it has them already.
+//! Gives `rcond tunnel` its tables: as an update if it has the last ones, else whole.
 
-use rcon_net::{TunnelTables, tunnel_client};
+use rcon_net::{
+    TunnelTables, TunnelTablesCache, TunnelUpdate,
+    tunnel_client::{self, TunnelClientError},
+};
 use rcon_types::{Failure, FailureKind};
-use tokio::time::timeout;
+use tokio::{net::UnixStream, time::timeout};
 
 use super::Reconciler;
 use crate::{limits, network::helpers::process_of};
 
+/// What one reconciliation leaves to the next. With the default, whole tables are computed and sent.
+#[derive(Default)]
+pub(super) struct TunnelMemory {
+    pub(super) tables: TunnelTablesCache,
+    pub(super) sent: Option<SentTables>,
+}
+
 /// The tables that a tunnel has taken.
 pub(super) struct SentTables {
     tables: TunnelTables,
+    on_demand: bool,
     process: i32,
     /// [`rcon_net::Report::full_passes`] at that time. A later one may have replaced a TAP, which the tunnel opens when it gets tables.
     full_passes: u64,
@@ -17,7 +28,12 @@ pub(super) struct SentTables {
 
 impl Reconciler {
     /// Brings the tunnel up to its tables, and has containers told of the addresses that are reached through it; whether it listens now.
-    pub(super) async fn tell_tunnel(&self, tables: Option<TunnelTables>, sent: &mut Option<SentTables>) -> Result<bool, Failure> {
+    pub(super) async fn tell_tunnel(
+        &self,
+        tables: Option<TunnelTables>,
+        on_demand: bool,
+        sent: &mut Option<SentTables>,
+    ) -> Result<bool, Failure> {
         let before = sent.take();
         let Some(tables) = tables else {
             self.stop_tunnel().await?;
@@ -26,17 +42,45 @@ impl Reconciler {
         let mut stream = self.tunnel.connect().await?;
         let process = process_of(&stream);
         let full_passes = self.net.watch().borrow().full_passes;
-        let has_them = before.is_some_and(|before| {
-            (Some(before.process), before.full_passes) == (process, full_passes)
-                && TunnelTables { revision: tables.revision, ..before.tables } == tables
-        });
-        if !has_them {
-            tunnel_client::set_tables(&mut stream, tables.clone()).await.map_err(|e| e.failure())?;
+        let before = before.filter(|before| Some(before.process) == process);
+        if before.as_ref().is_none_or(|before| before.on_demand != on_demand) {
+            let outcome = tunnel_client::set_on_demand(&mut stream, on_demand).await;
+            self.is_accepted(outcome, &mut stream).await?;
         }
-        *sent = process.map(|process| SentTables { tables, process, full_passes });
+        let tables = match before {
+            Some(before) if before.full_passes == full_passes && before.tables.lead_as(&tables) => before.tables,
+            before => {
+                let update = before.and_then(|before| TunnelUpdate::between(&before.tables, &tables));
+                self.send_tables(&mut stream, update, &tables).await?;
+                tables
+            }
+        };
+        *sent = process.map(|process| SentTables { tables, on_demand, process, full_passes });
         // A thread that is gone was told of by the pass.
         let _ = self.net.announce_encrypted().await;
         Ok(true)
+    }
+
+    async fn send_tables(&self, stream: &mut UnixStream, update: Option<TunnelUpdate>, tables: &TunnelTables) -> Result<(), Failure> {
+        if let Some(update) = update {
+            let outcome = tunnel_client::update_tables(stream, update).await;
+            if self.is_accepted(outcome, stream).await? {
+                return Ok(());
+            }
+        }
+        tunnel_client::set_tables(stream, tables.clone()).await.map(drop).map_err(|error| error.failure())
+    }
+
+    /// Connects again after a refusal: a tunnel of an older release closes the connection over a request that it does not know.
+    async fn is_accepted(&self, outcome: Result<(), TunnelClientError>, stream: &mut UnixStream) -> Result<bool, Failure> {
+        match outcome {
+            Ok(()) => Ok(true),
+            Err(TunnelClientError::Refused(_)) => {
+                *stream = Box::pin(self.tunnel.connect()).await?;
+                Ok(false)
+            }
+            Err(error) => Err(error.failure()),
+        }
     }
 
     /// Ends a tunnel that nobody needs, and waits until its port is free again.

@@ -77,7 +77,7 @@ impl PathReporter {
     }
 
     async fn facts(&self, set: &v1::Assignments) -> Facts {
-        let sessions = self.networking.tunnel.all(set).await.into_iter().filter(|peer| peer.connected);
+        let sessions = self.networking.tunnel.all(set).await.into_iter().filter(|peer| peer.connected || peer.idle);
         let down = set.peers.iter().chain(&set.mesh_peers).filter(|peer| peer.state() == v1::NodeState::Down);
         let mut facts = Facts {
             behind_nat: self.membership.view().is_some_and(|view| view.link.is_behind_nat()),

@@ -17,7 +17,7 @@ use rcon_proto::{
 pub struct Facts {
     /// Whether the managers see this node behind NAT.
     pub behind_nat: bool,
-    /// The peers with a WireGuard session, and their endpoints.
+    /// The peers with a WireGuard session or no need for one, and their endpoints.
     pub sessions: BTreeMap<Bytes, Option<SocketAddr>>,
     /// What the two helper processes report: the paths of managed peers, the relays and the counters.
     pub helpers: v1::HostPaths,
