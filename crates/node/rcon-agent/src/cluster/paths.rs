@@ -4,7 +4,7 @@
 //! Encrypted networks need none of this where our own tunnel encrypts: it finds out by itself, and for each host apart. The kernel's does not.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     net::IpAddr,
     sync::Arc,
 };
@@ -126,7 +126,7 @@ fn neighbours(set: &Assignments, of_all: bool) -> BTreeSet<IpAddr> {
     let own = set.node.as_ref().map(|node| node.id.clone()).unwrap_or_default();
     let is_encrypted = |network: &NetworkAssignment| network.network.as_ref().and_then(|n| Some(n.spec.as_ref()?.encrypted));
     let looked_at = set.networks.iter().filter(|network| of_all || is_encrypted(network) == Some(false));
-    let nodes: BTreeSet<_> =
+    let nodes: HashSet<_> =
         looked_at.flat_map(|network| &network.endpoints).map(|endpoint| &endpoint.node_id).filter(|id| **id != own).collect();
     let others = set.peers.iter().filter(|peer| nodes.contains(&peer.node_id));
     others.filter_map(|peer| convert::ip("data_address", &peer.data_address).ok().flatten()).collect()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_netplan::changes::{differing_entries, differing_keys};
-use rcon_proto::v1::{Assignments, NetworkAssignment, ServiceAddress};
+use rcon_proto::v1::{Assignments, Endpoint, NetworkAssignment, ServiceAddress};
 use rcon_types::{ContainerId, NetworkId};
 
 use crate::network::attachments::Table;
@@ -36,6 +36,41 @@ pub(super) fn overlay_id(assignment: &NetworkAssignment) -> Option<NetworkId> {
     NetworkId::from_slice(&assignment.network.as_ref()?.id).ok()
 }
 
-fn overlays(set: &Assignments) -> impl Iterator<Item = (NetworkId, &NetworkAssignment)> {
-    set.networks.iter().filter_map(|assignment| Some((overlay_id(assignment)?, assignment)))
+fn overlays(set: &Assignments) -> impl Iterator<Item = (NetworkId, Overlay<'_>)> {
+    set.networks.iter().filter_map(|assignment| Some((overlay_id(assignment)?, Overlay(assignment))))
+}
+
+/// An overlay whose endpoints are compared by [`is_same`].
+struct Overlay<'set>(&'set NetworkAssignment);
+
+impl PartialEq for Overlay<'_> {
+    fn eq(&self, Self(other): &Self) -> bool {
+        let NetworkAssignment { network, endpoints, mtu } = self.0;
+        (network, *mtu, endpoints.len()) == (&other.network, other.mtu, other.endpoints.len())
+            && endpoints.iter().zip(&other.endpoints).all(|(old, new)| is_same(old, new))
+    }
+}
+
+/// The endpoints that only the first list has, and those that only the second has. Of lists that are not sorted by id it may name more.
+pub(crate) fn differing_endpoints<'set>(mut old: &'set [Endpoint], mut new: &'set [Endpoint]) -> [Vec<&'set Endpoint>; 2] {
+    let (mut removed, mut added) = (Vec::new(), Vec::new());
+    while let ([before, old_rest @ ..], [after, new_rest @ ..]) = (old, new) {
+        if is_same(before, after) {
+            (old, new) = (old_rest, new_rest);
+        } else if before.id <= after.id {
+            removed.push(before);
+            old = old_rest;
+        } else {
+            added.push(after);
+            new = new_rest;
+        }
+    }
+    removed.extend(old);
+    added.extend(new);
+    [removed, added]
+}
+
+/// Equality. Copies of one received endpoint share the memory of their id, and a node never edits them, so their fields need not be read.
+fn is_same(old: &Endpoint, new: &Endpoint) -> bool {
+    (old.version != 0 && old.version == new.version && !old.id.is_empty() && std::ptr::eq::<[u8]>(&*old.id, &*new.id)) || old == new
 }

@@ -1,7 +1,7 @@
 //! The networks of this host's containers: desired state, the reconcile loop, local networks, CNI, DNS and published ports.
 
 pub mod attachments;
-mod changes;
+pub(crate) mod changes;
 pub mod cni;
 pub mod desired;
 pub mod dns_settings;
@@ -27,7 +27,7 @@ mod silent_peers;
 pub mod stored_encryptions;
 pub mod stored_policy;
 #[cfg(test)]
-mod test_worlds;
+pub(crate) mod test_worlds;
 pub mod tunnel_watch;
 pub(crate) mod turns;
 pub mod underlay;

@@ -3,7 +3,7 @@
 //! A set or a delta of the session comes in; whoever waits on [`Ledger::watch`] sees the new set at once, and the file follows
 //! behind. That the file may lag is no loss: the session asks for what is missing. An older set than the one at hand is refused.
 //!
-//! Deltas are appended to a journal. The whole set is written for a full set, and a second after the journal's first delta.
+//! Deltas are appended to a journal. The whole set is written for a full set, and 1 to 30 s after the journal's first delta.
 
 mod journal;
 mod spares;
@@ -37,6 +37,9 @@ use crate::{
 
 /// From the first delta in the journal until the whole set is written.
 const CHECKPOINT_DELAY: Duration = Duration::from_secs(1);
+/// A large set waits that long for each so many endpoints and peers, up to a limit.
+const OBJECTS_PER_DELAY: usize = 500;
+const MAX_DELAYS: usize = 30;
 /// Deltas that wait for the disk. Beyond that they are dropped, and the whole set is written.
 const UNWRITTEN_BYTES: usize = 1 << 20;
 
@@ -314,7 +317,7 @@ impl Ledger {
             if checkpoint.take_if(|due| *due <= now).is_some() {
                 ledger.store(Mode::Checkpoint).await;
             } else {
-                checkpoint.get_or_insert(now + CHECKPOINT_DELAY);
+                checkpoint.get_or_insert(now + checkpoint_delay(&ledger.current()));
                 ledger.store(Mode::Append).await;
             }
             if has_services {
@@ -323,6 +326,12 @@ impl Ledger {
             }
         }
     }
+}
+
+/// Grows with the set, so that writing it takes about the same share of the time at any size.
+fn checkpoint_delay(set: &Assignments) -> Duration {
+    let objects = set.peers.len() + set.networks.iter().map(|network| network.endpoints.len()).sum::<usize>();
+    CHECKPOINT_DELAY * (objects / OBJECTS_PER_DELAY).clamp(1, MAX_DELAYS) as u32
 }
 
 fn has_services(set: &Assignments) -> bool {

@@ -124,6 +124,9 @@ fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&
     for assignment in &set.networks {
         let id = assignment.network.as_ref().and_then(|network| NetworkId::from_slice(&network.id).ok());
         let Some(network) = id.and_then(|id| host.networks.get(&id)) else { continue };
+        if tasks.is_empty() || !network.local.values().any(|local| local.default_route) {
+            continue;
+        }
         for endpoint in &assignment.endpoints {
             let local = EndpointId::from_slice(&endpoint.id).ok().and_then(|id| network.local.get(&id));
             let Some((local, task)) = local.filter(|local| local.default_route).zip(tasks.get(&endpoint.task_id[..])) else { continue };

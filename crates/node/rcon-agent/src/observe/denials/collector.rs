@@ -43,7 +43,7 @@ impl Collector {
     /// Call it before the session replaces the stored assignments.
     pub fn new(net: HostNet, networking: Arc<Networking>) -> Self {
         let mut owners = Owners::default();
-        owners.follow(&networking.ledger.current());
+        owners.follow_changes(networking.ledger.current());
         let state = Mutex::new(State { owners: Some(owners), tally: Tally::new(now_ms()) });
         Self { net, networking, counters: tokio::sync::Mutex::default(), state }
     }
@@ -93,7 +93,7 @@ impl Collector {
         let mut sets = self.networking.ledger.watch();
         loop {
             if let Some(owners) = &mut self.state.locked().owners {
-                owners.follow(&self.networking.ledger.current());
+                owners.follow_changes(self.networking.ledger.current());
             }
             if sets.changed().await.is_err() {
                 return;
@@ -140,7 +140,7 @@ impl Collector {
                 return Ok(());
             }
             let owners = owners.get_or_insert_default();
-            owners.follow(&self.networking.ledger.current());
+            owners.follow_changes(self.networking.ledger.current());
             add(tally, owners, growth);
             if is_first {
                 // The last daemon has counted these, and Prometheus would take them for an increase.

@@ -6,10 +6,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
 };
 
 use rcon_compat::denial::Party;
 use rcon_proto::{Bytes, convert, v1};
+
+use crate::network::changes::differing_endpoints;
 
 /// A service or standalone container on a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub struct Owners {
     current: BTreeMap<IpAddr, Owner>,
     /// Each with the revision that removed it.
     former: BTreeMap<IpAddr, Vec<(Owner, u64)>>,
+    /// What `current` was computed from, if that was shared.
+    set: Option<Arc<v1::Assignments>>,
 }
 
 impl Owners {
@@ -36,13 +41,38 @@ impl Owners {
         if std::mem::replace(&mut self.version, (set.epoch, set.revision)) == (set.epoch, set.revision) {
             return;
         }
-        for (address, owner) in std::mem::replace(&mut self.current, owners(set)) {
+        let replaced = std::mem::replace(&mut self.current, owners(set));
+        self.set = None;
+        self.keep_former(replaced);
+    }
+
+    /// The same, by the endpoints that differ since the last call. No two endpoints of a node's overlays have the same address.
+    pub fn follow_changes(&mut self, set: Arc<v1::Assignments>) {
+        match self.set.take().filter(|old| (old.networks.len(), &old.service_addresses) == (set.networks.len(), &set.service_addresses)) {
+            Some(old) => {
+                let pairs = old.networks.iter().zip(&set.networks);
+                let differing: Vec<_> = pairs.map(|(old, new)| differing_endpoints(&old.endpoints, &new.endpoints)).collect();
+                let [removed, added] = [0, 1].map(|side| owners_of(&set, differing.iter().flat_map(|both| both[side].iter().copied())));
+                for address in removed.keys() {
+                    self.current.remove(address);
+                }
+                self.current.extend(added);
+                self.version = (set.epoch, set.revision);
+                self.keep_former(removed);
+            }
+            None => self.follow(&set),
+        }
+        self.set = Some(set);
+    }
+
+    fn keep_former(&mut self, replaced: BTreeMap<IpAddr, Owner>) {
+        for (address, owner) in replaced {
             if self.current.get(&address) != Some(&owner) {
                 let former = self.former.entry(address).or_default();
                 former.retain(|(other, _)| *other != owner);
                 // Two different ones make the address ambiguous already.
                 former.drain(..former.len().saturating_sub(1));
-                former.push((owner, set.revision));
+                former.push((owner, self.version.1));
             }
         }
     }
@@ -72,9 +102,13 @@ impl Owners {
 
 /// The owner of each address in these assignments.
 pub fn owners(set: &v1::Assignments) -> BTreeMap<IpAddr, Owner> {
+    owners_of(set, set.networks.iter().flat_map(|network| &network.endpoints))
+}
+
+fn owners_of<'set>(set: &v1::Assignments, endpoints: impl Iterator<Item = &'set v1::Endpoint>) -> BTreeMap<IpAddr, Owner> {
     let services: BTreeMap<&Bytes, &v1::ServiceAddress> = set.service_addresses.iter().map(|known| (&known.service_id, known)).collect();
     let mut owners = BTreeMap::new();
-    for endpoint in set.networks.iter().flat_map(|network| &network.endpoints) {
+    for endpoint in endpoints {
         let party = match services.get(&endpoint.service_id) {
             Some(service) => Party::Service { name: service.name.clone(), stack: service.stack.clone() },
             None if endpoint.service_id.is_empty() => Party::Container { name: endpoint.name.clone(), id: endpoint.container_id.clone() },
@@ -92,6 +126,20 @@ mod tests {
     use super::*;
 
     const ADDRESS: [u8; 4] = [10, 0, 0, 5];
+
+    proptest::proptest! {
+        #[test]
+        fn following_changes_gives_the_same_owners(rounds in crate::network::test_worlds::any_changes()) {
+            let (mut whole, mut changed, mut world) = (Owners::default(), Owners::default(), crate::network::test_worlds::World::new());
+            for (revision, toggled) in (1..).zip(rounds) {
+                world = &world ^ &toggled;
+                let set = Arc::new(v1::Assignments { revision, ..crate::network::test_worlds::set(&world) });
+                whole.follow(&set);
+                changed.follow_changes(set);
+                proptest::prop_assert_eq!((&changed.current, &changed.former), (&whole.current, &whole.former));
+            }
+        }
+    }
 
     /// Assignments in which a container has the address; a name with a dot is that of a task.
     fn held_by(revision: u64, name: Option<&str>) -> v1::Assignments {

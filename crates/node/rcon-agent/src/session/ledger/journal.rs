@@ -56,11 +56,17 @@ impl Journal {
     }
 }
 
-fn replay(mut set: Assignments, mut records: &[u8]) -> Assignments {
-    while let Ok(delta) = AssignmentsDelta::decode_length_delimited(&mut records) {
-        // A file that the loss of power has filled with zeros reads as empty deltas.
-        let Some(next) = apply_delta(set.clone(), delta).ok().filter(|next| next.node.is_some()) else { break };
-        set = next;
-    }
-    set
+fn replay(set: Assignments, records: &[u8]) -> Assignments {
+    // A delta that does not fit consumes the set. Starting again is cheaper than a copy before each delta.
+    apply_first(set.clone(), records, usize::MAX).or_else(|fitting| apply_first(set.clone(), records, fitting)).unwrap_or(set)
+}
+
+/// Applies at most `count` records. The error is the number of those before one that does not fit.
+fn apply_first(set: Assignments, mut records: &[u8], count: usize) -> Result<Assignments, usize> {
+    let deltas = std::iter::from_fn(|| AssignmentsDelta::decode_length_delimited(&mut records).ok());
+    // A file that the loss of power has filled with zeros reads as empty deltas.
+    deltas
+        .take(count)
+        .enumerate()
+        .try_fold(set, |set, (done, delta)| apply_delta(set, delta).ok().filter(|next| next.node.is_some()).ok_or(done))
 }
