@@ -86,7 +86,7 @@ fn local(view: &View, query: &Query) -> Option<Vec<Record>> {
         return Some(vec![Record::from_rdata(name.clone(), limits::TTL_S, RData::PTR(PTR(target)))]);
     }
     if query.query_type() == RecordType::SRV {
-        let records = view.targets(&text(name)?)?.iter().filter_map(|target| Some(SRV::new(0, 1, target.port, absolute(&target.host)?)));
+        let records = distinct(view.targets(&text(name)?)?).filter_map(|target| Some(SRV::new(0, 1, target.port, absolute(&target.host)?)));
         return Some(records.map(|srv| Record::from_rdata(name.clone(), limits::TTL_S, RData::SRV(srv))).collect());
     }
     // An alias such as `example.com` must not hide that domain's TXT, SOA or CAA records, which ACME clients read.
@@ -100,7 +100,11 @@ fn local(view: &View, query: &Query) -> Option<Vec<Record>> {
         RecordType::AAAA => address.is_ipv6(),
         kind => kind == RecordType::ANY,
     };
-    Some(found.iter().filter(wanted).map(|address| Record::from_rdata(name.clone(), limits::TTL_S, rdata(*address))).collect())
+    Some(distinct(found).filter(wanted).map(|address| Record::from_rdata(name.clone(), limits::TTL_S, rdata(*address))).collect())
+}
+
+fn distinct<T: PartialEq>(sorted: &[T]) -> impl Iterator<Item = &T> {
+    sorted.chunk_by(T::eq).map(|equal| &equal[0])
 }
 
 fn absolute(text: &str) -> Option<Name> {

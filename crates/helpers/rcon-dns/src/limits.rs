@@ -46,3 +46,6 @@ pub const RESYNC: Duration = Duration::from_secs(5);
 pub const DRAIN: Duration = Duration::from_secs(13);
 /// How long a serving loop rests after the system refused a connection (no more descriptors).
 pub const REST: Duration = Duration::from_millis(100);
+
+/// Most names and addresses that change in a zone before it is compiled again.
+pub const MAX_CHANGED_RECORDS: usize = 1024;

@@ -150,8 +150,8 @@ impl Server {
 
     /// Compiles the networks that an update names, and looks at the namespaces of its containers. The others keep theirs.
     async fn update(&mut self, update: DnsUpdate) -> DnsReply {
-        if update.base_revision != self.snapshot.revision {
-            return self.reply(Some(format!("the update is for revision {}", update.base_revision)));
+        if !self.snapshot.accepts(&update) {
+            return self.reply(Some(format!("the update is for other records, of revision {}", update.base_revision)));
         }
         for (key, network) in &update.networks {
             match network {
@@ -159,9 +159,15 @@ impl Server {
                 None => self.zones.remove(key),
             };
         }
-        let networks: BTreeSet<String> = update.networks.keys().cloned().collect();
+        let networks: BTreeSet<String> = update.networks.keys().chain(update.hosts.keys()).cloned().collect();
         let containers = update.containers.keys().chain(self.failed.keys()).copied().collect();
+        let changed = update.hosts.clone();
         self.snapshot.apply(update);
+        for (key, hosts) in &changed {
+            if let Some((zone, network)) = self.zones.get_mut(key).zip(self.snapshot.networks.get(key)) {
+                *zone = Arc::new(zone.updated(hosts).unwrap_or_else(|| Zone::new(network)));
+            }
+        }
         for (id, wanted) in &self.snapshot.containers {
             if wanted.networks.iter().any(|key| networks.contains(key))
                 && let Some(container) = self.served.get(id)

@@ -1,25 +1,42 @@
 //! Names as they are looked up: a snapshot's networks compiled to tables, and what one container sees of them. Pure.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::Arc,
 };
 
-use rcon_netplan::dns::{DnsContainer, DnsNetwork, DnsSnapshot, parse_srv_name};
+use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsSnapshot, parse_srv_name};
+use rcon_types::difference::Difference;
+
+use crate::limits::MAX_CHANGED_RECORDS;
 
 /// A network's names, ready to be looked up; shared by all containers on it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Zone {
     name: String,
-    entries: HashMap<String, Entry>,
-    names: HashMap<IpAddr, String>,
+    /// Shared with the zones that this one was updated from.
+    compiled: Arc<Records>,
+    /// What has changed since. An entry without holders, and an address without a name, were removed.
+    changed_entries: HashMap<Arc<str>, Arc<Entry>>,
+    changed_names: HashMap<IpAddr, Option<Arc<str>>>,
 }
 
-/// The records of one name, without duplicates.
+/// The records of some hosts.
 #[derive(Debug, Default)]
+struct Records {
+    entries: HashMap<String, Entry>,
+    names: HashMap<IpAddr, Arc<str>>,
+    /// The name of such an address depends on the order of the hosts.
+    has_shared_address: bool,
+}
+
+/// The records of one name, sorted. Each is there as often as hosts give it, so that it stays until the last of them has gone.
+#[derive(Debug, Clone, Default)]
 struct Entry {
+    /// How often hosts have the name.
+    holders: usize,
     addresses: Vec<IpAddr>,
     targets: Vec<SrvTarget>,
 }
@@ -49,32 +66,80 @@ impl Zone {
     /// Compiles a network.
     #[must_use]
     pub fn new(network: &DnsNetwork) -> Self {
-        let mut zone = Self { name: normal(&network.name), entries: HashMap::new(), names: HashMap::new() };
-        for host in &network.hosts {
+        let name = normal(&network.name);
+        let compiled = Arc::new(Records::new(&name, &network.hosts));
+        Self { name, compiled, changed_entries: HashMap::new(), changed_names: HashMap::new() }
+    }
+
+    /// The zone after some of its hosts have gone and others have come. `None` if it has to be compiled again.
+    pub(crate) fn updated(&self, hosts: &Difference<DnsHost>) -> Option<Self> {
+        if self.compiled.has_shared_address || self.changed_entries.len() + self.changed_names.len() + hosts.len() > MAX_CHANGED_RECORDS {
+            return None;
+        }
+        let mut zone = self.clone();
+        let [mut removed, mut added] = [&hosts.removed, &hosts.added].map(|hosts| Records::new(&self.name, hosts));
+        zone.changed_names.extend(removed.names.keys().map(|address| (*address, None)));
+        if added.has_shared_address || added.names.keys().any(|address| zone.name_of(*address).is_some()) {
+            return None;
+        }
+        zone.changed_names.extend(added.names.drain().map(|(address, name)| (address, Some(name))));
+        let names: BTreeSet<String> = removed.entries.keys().chain(added.entries.keys()).cloned().collect();
+        for name in names {
+            let [gone, new] = [&mut removed, &mut added].map(|records| records.entries.remove(&name).unwrap_or_default());
+            let mut entry = self.entry(&name).cloned().unwrap_or_default();
+            entry.holders = entry.holders.checked_sub(gone.holders)? + new.holders;
+            Difference { removed: gone.addresses, added: new.addresses }.apply(&mut entry.addresses);
+            Difference { removed: gone.targets, added: new.targets }.apply(&mut entry.targets);
+            zone.changed_entries.insert(name.into(), Arc::new(entry));
+        }
+        Some(zone)
+    }
+
+    fn entry(&self, name: &str) -> Option<&Entry> {
+        self.changed_entries.get(name).map(Arc::as_ref).or_else(|| self.compiled.entries.get(name)).filter(|entry| entry.holders > 0)
+    }
+
+    fn name_of(&self, address: IpAddr) -> Option<&str> {
+        match self.changed_names.get(&address) {
+            Some(changed) => changed.as_deref(),
+            None => self.compiled.names.get(&address).map(Arc::as_ref),
+        }
+    }
+}
+
+impl Records {
+    fn new(network: &str, hosts: &[DnsHost]) -> Self {
+        let mut records = Self::default();
+        for host in hosts {
             let Some(first) = host.names.first() else { continue };
-            let qualified = host.names.iter().map(|name| format!("{}.{}", normal(name), zone.name));
+            let qualified = host.names.iter().map(|name| format!("{}.{network}", normal(name)));
             // Not every network's name can be part of a domain name.
             let mut candidates = qualified.chain(host.names.iter().map(|name| normal(name)));
             let full_name: Arc<str> = candidates.find(|name| fits_dns(name)).unwrap_or_else(|| normal(first)).into();
             for name in host.names.iter().map(|name| normal(name)) {
                 if let Some((port, service)) = parse_srv_name(&name).filter(|_| !host.addresses.is_empty()) {
                     for owner in [&name, service] {
-                        zone.entries.entry(owner.to_owned()).or_default().targets.push(SrvTarget { host: Arc::clone(&full_name), port });
+                        records.hold(owner.to_owned()).targets.push(SrvTarget { host: Arc::clone(&full_name), port });
                     }
                 }
-                zone.entries.entry(name).or_default().addresses.extend(&host.addresses);
+                records.hold(name).addresses.extend(&host.addresses);
             }
             for address in &host.addresses {
-                zone.names.entry(*address).or_insert_with(|| full_name.to_string());
+                records.has_shared_address |= records.names.contains_key(address);
+                records.names.entry(*address).or_insert_with(|| Arc::clone(&full_name));
             }
         }
-        for entry in zone.entries.values_mut() {
+        for entry in records.entries.values_mut() {
             entry.addresses.sort_unstable();
-            entry.addresses.dedup();
             entry.targets.sort_unstable();
-            entry.targets.dedup();
         }
-        zone
+        records
+    }
+
+    fn hold(&mut self, name: String) -> &mut Entry {
+        let entry = self.entries.entry(name).or_default();
+        entry.holders += 1;
+        entry
     }
 }
 
@@ -91,7 +156,7 @@ impl View {
     }
 
     /// The addresses of a name, of both families: as it is, or without its network's name.
-    /// `None` for a name that is none of ours; empty for one without addresses.
+    /// `None` for a name that is none of ours; empty for one without addresses. They are sorted, and may repeat.
     #[must_use]
     pub fn addresses(&self, name: &str) -> Option<&[IpAddr]> {
         self.entry(name).map(|entry| entry.addresses.as_slice())
@@ -105,15 +170,15 @@ impl View {
 
     fn entry(&self, name: &str) -> Option<&Entry> {
         let name = normal(name);
-        let exact = self.zones.iter().find_map(|zone| zone.entries.get(&name));
-        exact.or_else(|| self.zones.iter().find_map(|zone| zone.entries.get(below(&name, &zone.name)?)))
+        let exact = self.zones.iter().find_map(|zone| zone.entry(&name));
+        exact.or_else(|| self.zones.iter().find_map(|zone| zone.entry(below(&name, &zone.name)?)))
     }
 
     /// The name of an address, as `web.backend`. `None` for an address that is none of ours.
     #[must_use]
     pub fn name(&self, address: IpAddr) -> Option<&str> {
         // Links come first, and are not what an address is called.
-        self.zones.iter().rev().find_map(|zone| zone.names.get(&address)).map(String::as_str)
+        self.zones.iter().rev().find_map(|zone| zone.name_of(address))
     }
 }
 
@@ -135,7 +200,32 @@ fn below<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rcon_netplan::dns::DnsHost;
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    const NAMES: [&str; 6] = ["web", "WEB", "db", "tasks.web", "_80._tcp.web", "_80._udp.web"];
+
+    proptest! {
+        #[test]
+        fn an_updated_zone_answers_as_a_compiled_one(rounds in vec((0_usize..4, vec(select(NAMES.to_vec()), 0..4), vec(0_u8..24, 0..3)), 1..40)) {
+            let address = |last: u8| IpAddr::from([10, 0, 0, last]);
+            let mut network = DnsNetwork { name: "front".to_owned(), hosts: vec![DnsHost::default(); 4] };
+            let mut zone = Zone::new(&network);
+            for (replaced, names, addresses) in rounds {
+                let old = network.hosts.clone();
+                network.hosts[replaced] = DnsHost { addresses: addresses.into_iter().map(address).collect(), ..host(&names, &[]) };
+                network.hosts.sort();
+                let whole = Zone::new(&network);
+                let updated = zone.updated(&Difference::between(&old, &network.hosts));
+                prop_assert!(updated.is_some() || zone.compiled.has_shared_address || whole.compiled.has_shared_address);
+                zone = updated.unwrap_or_else(|| whole.clone());
+                let [one, other] = [zone.clone(), whole].map(|zone| View { zones: vec![Arc::new(zone)], ..View::default() });
+                for name in NAMES {
+                    prop_assert_eq!((one.addresses(name), one.targets(name)), (other.addresses(name), other.targets(name)));
+                }
+                prop_assert!((0..24).map(address).all(|address| one.name(address) == other.name(address)));
+            }
+        }
+    }
 
     fn host(names: &[&str], addresses: &[&str]) -> DnsHost {
         DnsHost {
@@ -216,7 +306,7 @@ mod tests {
     fn a_network_name_that_is_no_domain_is_left_out_of_reverse_lookups() {
         for name in ["n".repeat(64), "a..b".to_owned()] {
             let zone = Zone::new(&DnsNetwork { name, hosts: vec![host(&["web"], &["10.0.0.2"])] });
-            assert_eq!(zone.names.values().collect::<Vec<_>>(), ["web"]);
+            assert_eq!(zone.compiled.names.values().map(Arc::as_ref).collect::<Vec<_>>(), ["web"]);
         }
     }
 }

@@ -49,6 +49,7 @@ async fn an_update_changes_only_what_it_names_and_needs_the_revision_that_is_ser
     let update = DnsUpdate {
         base_revision: place.snapshot.revision,
         networks: [(key, Some(front))].into(),
+        hosts: [].into(),
         containers: [(container_id(3), Some(container(&c.path(), &["front", "back"], &[])))].into(),
     };
     let reply = rcon_dns::update(&socket, &update).await.unwrap();
@@ -62,6 +63,14 @@ async fn an_update_changes_only_what_it_names_and_needs_the_revision_that_is_ser
     assert_eq!(rcon_dns::status(&socket).await.unwrap().containers, 3);
     let removal = DnsUpdate { base_revision: reply.revision, ..removal };
     assert_eq!(rcon_dns::update(&socket, &removal).await.unwrap().containers, 2);
+
+    let [(key, old), (_, new)] = ["api", "www"].map(|name| network("front", &[(name, WEB)]));
+    let hosts = [(key, rcon_types::difference::Difference::between(&old.hosts, &new.hosts))].into();
+    let rename = DnsUpdate { base_revision: reply.revision + 1, hosts, ..DnsUpdate::default() };
+    let base_revision = rcon_dns::update(&socket, &rename).await.unwrap().revision;
+    assert_eq!(a.resolve("www."), [Ipv4Addr::from(WEB)]);
+    assert_eq!(a.ask("api.", RecordType::A).metadata.response_code, ResponseCode::NXDomain);
+    assert!(rcon_dns::update(&socket, &DnsUpdate { base_revision, ..rename }).await.is_err(), "it removes a host that is gone");
     server.stop().await;
 }
 

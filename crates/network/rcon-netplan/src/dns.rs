@@ -12,7 +12,7 @@ use std::{
     path::PathBuf,
 };
 
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, difference::Difference};
 use serde::{Deserialize, Serialize};
 
 /// How many upstreams of a container are asked, in their order.
@@ -47,7 +47,7 @@ pub struct DnsNetwork {
 }
 
 /// One endpoint: a container, a task or a service.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DnsHost {
     /// Its names, the one that a reverse lookup gives first, then aliases and the short id. A name of several hosts gives
@@ -79,6 +79,9 @@ pub struct DnsUpdate {
     pub base_revision: u64,
     /// Networks that are new or different; `None` removes one.
     pub networks: BTreeMap<String, Option<DnsNetwork>>,
+    /// The hosts that come and go on other networks, whose hosts are sorted. An older server refuses an update that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hosts: BTreeMap<String, Difference<DnsHost>>,
     /// Containers that are new or different, or may have a new namespace; `None` removes one.
     pub containers: BTreeMap<ContainerId, Option<DnsContainer>>,
 }
@@ -114,12 +117,20 @@ impl DnsUpdate {
     /// Whether it changes nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.networks.is_empty() && self.containers.is_empty()
+        self.networks.is_empty() && self.hosts.is_empty() && self.containers.is_empty()
     }
 }
 
 impl DnsSnapshot {
-    /// Applies an update. The caller has checked its base revision.
+    /// Whether an update is for this revision, and removes only hosts that are here.
+    #[must_use]
+    pub fn accepts(&self, update: &DnsUpdate) -> bool {
+        let kept = |key: &String| self.networks.get(key).filter(|_| !update.networks.contains_key(key));
+        update.base_revision == self.revision
+            && update.hosts.iter().all(|(key, hosts)| kept(key).is_some_and(|network| hosts.fits(&network.hosts)))
+    }
+
+    /// Applies an update that it [accepts](DnsSnapshot::accepts).
     pub fn apply(&mut self, update: DnsUpdate) {
         self.revision = update.base_revision.wrapping_add(1);
         for (key, network) in update.networks {
@@ -127,6 +138,11 @@ impl DnsSnapshot {
                 Some(network) => self.networks.insert(key, network),
                 None => self.networks.remove(&key),
             };
+        }
+        for (key, hosts) in update.hosts {
+            if let Some(network) = self.networks.get_mut(&key) {
+                hosts.apply(&mut network.hosts);
+            }
         }
         for (id, container) in update.containers {
             match container {

@@ -3,6 +3,7 @@
 //! The snapshot is a pure function of the assignments, of the host's own networks, of what the containers hold and of the host's resolvers.
 //! [`update`] computes only what has changed, and [`NameServer`] sends that.
 
+mod excerpt;
 mod server;
 mod update;
 
@@ -14,7 +15,7 @@ use std::{
 
 use rcon_netplan::DNS_ADDRESS;
 use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsSnapshot};
-use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
+use rcon_proto::{Bytes, convert, services::INGRESS_NETWORK, v1};
 use rcon_types::{ContainerId, NetworkId};
 pub use server::NameServer;
 
@@ -60,10 +61,7 @@ fn partial_snapshot(
     let needed: BTreeSet<NetworkId> = askers.iter().flat_map(|(_, held)| &held.attached).map(|attached| attached.network_id).collect();
     let mut snapshot = DnsSnapshot { upstreams: resolvers.servers.clone(), ..DnsSnapshot::default() };
     let (mut internal, mut ipv6_overlays) = (BTreeSet::new(), BTreeSet::new());
-    // The cluster hears of the end of this host's containers later, and not at all while no manager answers.
-    let held = table.values().flat_map(|held| &held.attached).filter(|attached| needed.contains(&attached.network_id));
-    let held: BTreeSet<_> = held.map(|attached| convert::id_bytes(attached.endpoint_id)).collect();
-    let lives = |endpoint: &&v1::Endpoint| set.node.as_ref().is_none_or(|own| own.id != endpoint.node_id) || held.contains(&endpoint.id);
+    let held = held_endpoints(table, |network| needed.contains(network));
     let services = ServiceNames::new(set, &held);
     for assignment in &set.networks {
         let Some(network) = &assignment.network else { continue };
@@ -78,10 +76,7 @@ fn partial_snapshot(
         let mut hosts = Vec::new();
         // Unrelated services share the ingress network. It has no names, but its tasks still need the resolver.
         if id != INGRESS_NETWORK && !skipped.contains(&id) {
-            let containers = assignment.endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty()).filter(lives);
-            let (live, down): (Vec<_>, Vec<_>) = containers.partition(|endpoint| services.is_on_live_node(endpoint));
-            let (live, down) = (live.into_iter().map(host).collect(), down.into_iter().map(host).collect());
-            hosts = services.hosts(&network.id, &assignment.endpoints, RankedHosts { live, down, idle: Vec::new() });
+            hosts = overlay_hosts(&services, &network.id, &assignment.endpoints);
         }
         snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
     }
@@ -120,6 +115,22 @@ fn partial_snapshot(
         snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, inside, upstreams });
     }
     snapshot
+}
+
+/// The endpoints that containers hold on some networks. The cluster hears of their end later, and not at all while no manager answers.
+fn held_endpoints(table: &Table, select: impl Fn(&NetworkId) -> bool) -> BTreeSet<Bytes> {
+    let attached = table.values().flat_map(|held| &held.attached).filter(|attached| select(&attached.network_id));
+    attached.map(|attached| convert::id_bytes(attached.endpoint_id)).collect()
+}
+
+/// The hosts of an overlay with these endpoints, sorted.
+fn overlay_hosts(services: &ServiceNames<'_>, network: &Bytes, endpoints: &[v1::Endpoint]) -> Vec<DnsHost> {
+    let containers = endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty() && services.has_container(endpoint));
+    let (live, down): (Vec<_>, Vec<_>) = containers.partition(|endpoint| services.is_on_live_node(endpoint));
+    let (live, down) = (live.into_iter().map(host).collect(), down.into_iter().map(host).collect());
+    let mut hosts = services.hosts(network, endpoints, RankedHosts { live, down, idle: Vec::new() });
+    hosts.sort_unstable();
+    hosts
 }
 
 /// The upstream servers that are queried from the namespace of a container that is on overlays alone.

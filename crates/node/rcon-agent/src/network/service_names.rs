@@ -131,10 +131,14 @@ impl<'set> ServiceNames<'set> {
 
     /// The endpoints that are ready. Those on down nodes count only if there is no other: the fault may be in the control plane.
     fn backends<'task>(&self, tasks: &[&'task v1::Endpoint], is_ready: fn(&v1::Endpoint) -> bool) -> BTreeSet<&'task Bytes> {
-        let has_container = |task: &v1::Endpoint| Some(&task.node_id) != self.own_node || self.held.contains(&task.id);
-        let serving = || tasks.iter().copied().filter(|task| is_ready(task) && has_container(task));
+        let serving = || tasks.iter().copied().filter(|task| is_ready(task) && self.has_container(task));
         let any_live = serving().any(|task| self.is_on_live_node(task));
         serving().filter(|task| !any_live || self.is_on_live_node(task)).map(|task| &task.id).collect()
+    }
+
+    /// False for an endpoint of this node that no container holds.
+    pub(super) fn has_container(&self, endpoint: &v1::Endpoint) -> bool {
+        Some(&endpoint.node_id) != self.own_node || self.held.contains(&endpoint.id)
     }
 
     pub(super) fn is_on_live_node(&self, task: &v1::Endpoint) -> bool {

@@ -122,6 +122,16 @@ pub fn set(world: &World) -> v1::Assignments {
             ..Default::default()
         };
         let endpoints = those(LEASED).map(|number| endpoint(0, number)).chain(those(REMOTE_TASK).map(|number| endpoint(1, number)));
+        // One overlay is so large that its changes are computed from an excerpt.
+        let replica = |slot: u8| v1::Endpoint {
+            id: vec![200 + slot; 16].into(),
+            name: format!("s0.{slot}.task"),
+            slot: slot.into(),
+            ipv4: vec![10, 3, 0, slot].into(),
+            mac: vec![2, 0, 0, 3, 0, slot].into(),
+            ..endpoint(1, 0)
+        };
+        let endpoints = endpoints.chain((1..=8).filter(|_| network == 0).map(replica));
         let spec = v1::NetworkSpec { name: format!("n{network}"), internal: world.contains(&(INTERNAL, 0, network)), ..Default::default() };
         let prefix = Some(convert::prefix_to_wire("10.0.0.0/8".parse().unwrap()));
         let subnets = vec![v1::Subnet { prefix, gateway: vec![10, 9, 9, 9].into(), ..Default::default() }];

@@ -1,12 +1,15 @@
 //! What has changed in the containers' names since the last snapshot. Pure.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use rcon_netplan::dns::{DnsSnapshot, DnsUpdate};
 use rcon_proto::{Bytes, v1};
-use rcon_types::{ContainerId, NetworkId};
+use rcon_types::{ContainerId, NetworkId, difference::Difference};
 
-use super::{Sources, hidden_servers, partial_snapshot};
+use super::{Sources, excerpt::changed_hosts, hidden_servers, partial_snapshot};
 use crate::network::{
     attachments::ContainerNetworks,
     changes::{changed_networks, with_changed_services},
@@ -26,12 +29,16 @@ pub(super) fn update(
         return None;
     }
     let mut networks = changed_networks([old.set, new.set], [old.table, new.table], changed);
-    networks.extend(with_changed_services(old.set, new.set));
+    let with_other_services = with_changed_services(old.set, new.set);
+    networks.extend(&with_other_services);
     // Their links and upstreams depend on their networks.
     let on_networks = new.table.iter().filter(|(_, held)| held.attached.iter().any(|attached| networks.contains(&attached.network_id)));
     let affected: BTreeSet<ContainerId> = on_networks.map(|(id, _)| id).chain(changed).copied().collect();
     let mut skipped = networks_without_links(&affected.iter().filter_map(|id| new.table.get(id)).map(AsRef::as_ref).collect::<Vec<_>>());
-    skipped.retain(|id| !networks.contains(id) && served.networks.contains_key(&id.to_string()));
+    skipped.retain(|id| !with_other_services.contains(id) && served.networks.contains_key(&id.to_string()));
+    let mut hosts: BTreeMap<String, _> =
+        skipped.intersection(&networks).filter_map(|id| Some((id.to_string(), changed_hosts([old, new], *id)?))).collect();
+    skipped.retain(|id| !networks.contains(id) || hosts.contains_key(&id.to_string()));
     let mut part = partial_snapshot(new, |id| affected.contains(id), &skipped, namespace);
 
     let mut update = DnsUpdate { base_revision: served.revision, ..DnsUpdate::default() };
@@ -48,8 +55,14 @@ pub(super) fn update(
         part.networks.remove(&id.to_string());
     }
     let differing = part.networks.into_iter().filter(|(key, network)| served.networks.get(key) != Some(network));
-    update.networks.extend(differing.map(|(key, network)| (key, Some(network))));
-    Some(update)
+    for (key, network) in differing {
+        match served.networks.get(&key).filter(|old| old.name == network.name && old.hosts.is_sorted() && network.hosts.is_sorted()) {
+            Some(old) => _ = hosts.insert(key, Difference::between(&old.hosts, &network.hosts)),
+            None => _ = update.networks.insert(key, Some(network)),
+        }
+    }
+    hosts.retain(|key, difference| !difference.is_empty() && !update.networks.contains_key(key));
+    Some(DnsUpdate { hosts, ..update })
 }
 
 /// The networks of these containers on which none of them has links, whose aliases are computed from a network's hosts.
@@ -92,7 +105,9 @@ mod tests {
                 let next = &world ^ &toggled;
                 let (sets, tables) = ([set(&world), set(&next)], [table(&world), table(&next)]);
                 let sources = [0, 1].map(|at| Sources { set: &sets[at], table: &tables[at], locals: &locals, resolvers: &resolvers });
-                served.apply(update(&served, sources, &differing_keys(&tables[0], &tables[1]), namespace).unwrap());
+                let update = update(&served, sources, &differing_keys(&tables[0], &tables[1]), namespace).unwrap();
+                prop_assert!(served.accepts(&update));
+                served.apply(update);
                 let full = snapshot(&sets[1], &tables[1], &locals, &resolvers, namespace);
                 prop_assert_eq!(&served, &DnsSnapshot { revision: served.revision, ..full });
                 world = next;
