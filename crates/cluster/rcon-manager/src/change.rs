@@ -432,7 +432,10 @@ mod tests {
             for flush in flushes {
                 let harness = Harness::new(&cluster.fixture);
                 let followers: Vec<_> = cluster.fixture.state.nodes().map(|(id, _)| harness.follow(&cluster.fixture, id)).collect();
+                let (earlier, transactions) = (cluster.fixture.state.clone(), cluster.fixture.told.len());
                 flush.into_iter().for_each(|event| cluster.happen(event));
+                let other = Harness::new(&cluster.fixture);
+                cluster.fixture.state.nodes().for_each(|(id, _)| other.check_resumed(&cluster.fixture, id, &earlier, transactions));
                 harness.step(&cluster.fixture);
                 followers.into_iter().for_each(|mut follower| follower.check(&cluster.fixture.state));
             }

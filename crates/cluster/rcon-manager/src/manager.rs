@@ -79,6 +79,11 @@ impl Manager {
         Self { shared, gate: gate.clone(), work, counters: Arc::default() }
     }
 
+    /// Names this build. From then on, sessions move between managers of the same build without a comparison of whole assignments.
+    pub fn set_build(&self, version: &'static str) {
+        self.shared.build.get_or_init(|| version);
+    }
+
     /// Sends the events of services, secrets, configs, nodes and networks from now on, and counts for [`Manager::metrics`]. Call it once.
     pub fn observe(&mut self, events: broadcast::Sender<v1::HostEvent>) {
         self.work.spawn(rcon_spawn::boxed(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters))));

@@ -1,6 +1,6 @@
 //! What all services of one manager share, and the gate before them.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use rcon_identity::{Identity, PeerIdentity};
@@ -39,6 +39,8 @@ pub struct Shared {
     pub fanout: Fanout,
     /// Paces their first messages in a large cluster.
     pub whole_sets: Throttle,
+    /// The version of this program, with its commit.
+    pub build: OnceLock<&'static str>,
     /// The sessions it has refused.
     pub admission: Admission,
     /// What their nodes report of tasks.
@@ -66,6 +68,7 @@ impl Shared {
             identity,
             sessions: Sessions::default(),
             whole_sets: Throttle::default(),
+            build: OnceLock::new(),
             admission: Admission::default(),
             task_reports: TaskReports::default(),
             liveness: Mutex::new(None),

@@ -1,13 +1,13 @@
 //! What this manager has applied, as readers and watchers see it.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{Arc, Mutex},
 };
 
 use arc_swap::ArcSwap;
 use rcon_proto::v1;
-use rcon_state::State;
+use rcon_state::{ObjectKey, State};
 use rcon_types::{MutexExt, Revision};
 use tokio::sync::watch;
 
@@ -24,11 +24,27 @@ const REMEMBERED: usize = 1_024;
 /// The most objects that may have changed between them. Each change keeps copies of a few kilobytes of the maps.
 const REMEMBERED_CHANGES: usize = 8_192;
 
-/// The remembered states in order, each with the number of objects that it changed.
+#[derive(Debug)]
+struct Remembered {
+    state: State,
+    /// The objects that may differ from the state before.
+    keys: Vec<ObjectKey>,
+    time_ms: Option<u64>,
+}
+
+/// The remembered states in order.
 #[derive(Debug, Default)]
 struct Past {
-    states: VecDeque<(State, usize)>,
+    states: VecDeque<Remembered>,
     changes: usize,
+    /// The time of the last transaction; unknown after a snapshot.
+    time_ms: Option<u64>,
+}
+
+impl Past {
+    fn position(&self, revision: Revision) -> Option<usize> {
+        self.states.binary_search_by_key(&revision, |known| known.state.revision()).ok()
+    }
 }
 
 /// Shared by the state-machine driver, which writes, and everybody who reads. Survives a restart of the core.
@@ -77,6 +93,7 @@ impl Applied {
     /// Notes the time of an applied transaction.
     pub(crate) fn observe_time(&self, time_ms: u64) {
         self.clock.locked().observe(time_ms, Reading::now());
+        self.past.locked().time_ms = Some(time_ms);
     }
 
     /// Gives a transaction this manager's time. The leader does so last.
@@ -109,20 +126,21 @@ impl Applied {
         self.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 
-    /// Remembers a state that is about to be published, in which `changes` objects differ from the one before.
-    pub(crate) fn remember(&self, state: State, changes: usize) {
+    /// Remembers a state that is about to be published, in which these objects differ from the one before.
+    pub(crate) fn remember(&self, state: State, keys: Vec<ObjectKey>) {
         let mut past = self.past.locked();
         // A core that was started again replays what is known.
-        if past.states.back().is_none_or(|(last, _)| last.revision() < state.revision()) {
-            past.states.push_back((state.without_outcomes(), changes));
-            past.changes += changes;
+        if past.states.back().is_none_or(|last| last.state.revision() < state.revision()) {
+            past.changes += keys.len();
+            let remembered = Remembered { state: state.without_outcomes(), keys, time_ms: past.time_ms };
+            past.states.push_back(remembered);
         }
         let mut forgotten = Vec::new();
         while (past.states.len() > REMEMBERED || past.changes > REMEMBERED_CHANGES)
-            && let Some((state, changes)) = past.states.pop_front()
+            && let Some(oldest) = past.states.pop_front()
         {
-            past.changes -= changes;
-            forgotten.push(state);
+            past.changes -= oldest.keys.len();
+            forgotten.push(oldest);
         }
         drop(past);
         // Letting go of many objects takes time that nobody has to wait for.
@@ -139,7 +157,18 @@ impl Applied {
     /// The state as of an entry, while it is remembered. It has no outcomes of transactions.
     pub(crate) fn as_of(&self, revision: Revision) -> Option<State> {
         let past = self.past.locked();
-        past.states.binary_search_by_key(&revision, |(state, _)| state.revision()).ok().map(|position| past.states[position].0.clone())
+        past.position(revision).map(|position| past.states[position].state.clone())
+    }
+
+    pub(crate) fn time_as_of(&self, revision: Revision) -> Option<u64> {
+        let past = self.past.locked();
+        past.states[past.position(revision)?].time_ms
+    }
+
+    pub(crate) fn changed_between(&self, earlier: Revision, later: Revision) -> Option<BTreeSet<ObjectKey>> {
+        let past = self.past.locked();
+        let (first, last) = (past.position(earlier)?, past.position(later)?);
+        (first <= last).then(|| past.states.range(first..=last).skip(1).flat_map(|known| &known.keys).copied().collect())
     }
 
     pub(crate) fn halt(&self, why: RaftError) {
@@ -171,9 +200,9 @@ mod tests {
     #[test]
     fn the_states_of_the_last_entries_are_remembered_once_and_in_order() {
         let applied = Applied::new();
-        (1..=1_000).map(at).for_each(|state| applied.remember(state, 1));
+        (1..=1_000).map(at).for_each(|state| applied.remember(state, vec![ObjectKey::Cluster]));
         // Replayed.
-        (990..=1_100).map(at).for_each(|state| applied.remember(state, 1));
+        (990..=1_100).map(at).for_each(|state| applied.remember(state, vec![ObjectKey::Cluster]));
         let known = |index| applied.as_of(Revision(index)).map(|state| state.revision().0);
         assert_eq!([0, 76, 77, 995, 1_100, 1_101].map(known), [None, None, Some(77), Some(995), Some(1_100), None]);
     }
@@ -181,7 +210,7 @@ mod tests {
     #[test]
     fn fewer_states_are_remembered_when_each_changes_much() {
         let applied = Applied::new();
-        (1..=10).map(at).for_each(|state| applied.remember(state, REMEMBERED_CHANGES / 2));
+        (1..=10).map(at).for_each(|state| applied.remember(state, vec![ObjectKey::Cluster; REMEMBERED_CHANGES / 2]));
         assert_eq!([8, 9, 10].map(|index| applied.as_of(Revision(index)).is_some()), [false, true, true]);
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use rcon_identity::{Identity, Lock};
 use rcon_proto::{convert, v1};
 use rcon_spawn::BoxFuture;
-use rcon_state::{State, limits::FIRST_RAFT_ID};
+use rcon_state::{ObjectKey, State, limits::FIRST_RAFT_ID};
 use rcon_types::{Failure, FailureKind, NodeId, Revision};
 use tokio::sync::watch;
 
@@ -230,6 +230,18 @@ impl Consensus {
     #[must_use]
     pub fn state_as_of(&self, revision: Revision) -> Option<State> {
         self.manager.context.applied.as_of(revision)
+    }
+
+    /// The time of the last transaction in a remembered state. It tells apart two histories that have the same revision after a rollback.
+    #[must_use]
+    pub fn time_as_of(&self, revision: Revision) -> Option<u64> {
+        self.manager.context.applied.time_as_of(revision)
+    }
+
+    /// The objects that were written or removed between two remembered states.
+    #[must_use]
+    pub fn changed_between(&self, earlier: Revision, later: Revision) -> Option<BTreeSet<ObjectKey>> {
+        self.manager.context.applied.changed_between(earlier, later)
     }
 
     fn with_state<T>(&self, look: impl FnOnce(&State) -> T) -> T {

@@ -67,6 +67,8 @@ impl StateMachine {
         let found = snapshot_file::read(&path, &sealer)?;
         let (meta, state) = found.clone().unwrap_or_default();
         if state.revision() > applied.with(State::revision) {
+            // The changes since the remembered states are not known.
+            applied.forget();
             applied.publish(&state);
             applied.mailboxes.deliver_everything(&state);
         }
@@ -157,7 +159,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             // Published first: whoever is answered, or told, sees at least what it is answered or told about.
             // Only what was published can have been followed. To remember the state of each entry, too, would copy each change's way through
             // the maps: a third of the processor's time under load.
-            self.applied.remember(self.state.clone(), told.iter().map(|dirty| dirty.keys.len()).sum());
+            self.applied.remember(self.state.clone(), told.iter().flat_map(|dirty| &dirty.keys).copied().collect());
             self.applied.publish(&self.state);
             self.applied.mailboxes.deliver(&self.state, &told);
             for (responder, reply) in replies {

@@ -12,6 +12,7 @@ mod mesh;
 mod peers;
 #[cfg(test)]
 mod restart_tests;
+mod resume;
 mod schedule;
 mod step;
 #[cfg(test)]
@@ -35,7 +36,7 @@ use tokio::{
 };
 
 use self::{diff::Diff, schedule::Schedule, step::Step};
-pub use self::{schedule::Batch, view::View};
+pub use self::{resume::resume_token, schedule::Batch, view::View};
 use crate::{
     limits::{FANOUT_NODES, LARGE_DELTA_BYTES, ROUND_BATCH},
     replica::Replica,

@@ -97,7 +97,8 @@ impl Schedule {
     pub(super) fn subscribe(&mut self, node: NodeId, state: View) -> Arc<Notify> {
         let (signal, start) = (Arc::new(Notify::new()), state.position());
         self.early.extend((start > self.view.position()).then_some(node));
-        let due = Some(Batch { before: None, after: state, own: None });
+        let after = if start == self.view.position() { self.view.clone() } else { state };
+        let due = Some(Batch { before: None, after, own: None });
         self.slots.entry(node).or_insert_with(|| Vec::with_capacity(1)).push(Slot { signal: Arc::clone(&signal), start, due, held: None });
         signal
     }

@@ -54,6 +54,19 @@ impl Harness {
         follower
     }
 
+    /// Asserts that a session which resumes from `earlier`, the state after so many transactions, gets the node's set from shared parts.
+    pub fn check_resumed(&self, fixture: &Fixture, node: NodeId, earlier: &State, transactions: usize) {
+        let Some(set) = assignments(earlier, node).filter(|_| earlier.revision() < fixture.state.revision()) else { return };
+        let subscription = self.subscribe(fixture, node);
+        let mut batch = subscription.take().unwrap();
+        let keys = fixture.told[transactions..].iter().flat_map(|dirty| &dirty.keys).copied();
+        batch.resume_from(node, earlier.clone(), || Some(keys.collect()));
+        let delta = expand(subscription.delta(batch.before.as_ref().unwrap(), &batch).unwrap()).unwrap();
+        assert!(!delta.confirm_with_heartbeat);
+        let delta = v1::AssignmentsDelta { epoch: set.epoch, from_revision: set.revision, revision: fixture.state.revision().0, ..delta };
+        assert_eq!(apply_delta(set, delta).ok(), assignments(&fixture.state, node));
+    }
+
     /// Takes the new transactions as one step. Returns the number of sessions that are woken at once.
     pub fn step(&self, fixture: &Fixture) -> usize {
         let mut seen = self.seen.locked();

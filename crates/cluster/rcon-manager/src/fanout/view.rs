@@ -15,6 +15,7 @@ use super::{
     diff::{Diff, whole_network},
     mesh::ServiceTable,
     peers::{NodeSet, NodeTable},
+    resume::Resumed,
     step::Changed,
 };
 
@@ -38,6 +39,7 @@ struct Tables {
     all_services: OnceLock<Vec<Arc<Option<ServiceTable>>>>,
     /// By the earlier state. Each session adds at most one.
     diffs: Cache<Position, Option<Diff>>,
+    resumed: Cache<Position, Option<Resumed>>,
 }
 
 impl View {
@@ -86,6 +88,10 @@ impl View {
 
     pub(super) fn diff_since(&self, before: &Self, compute: impl FnOnce() -> Option<Diff>) -> Arc<Option<Diff>> {
         self.tables().diffs.get(before.position(), compute)
+    }
+
+    pub(super) fn resumed_from(&self, start: Position, compute: impl FnOnce() -> Option<Resumed>) -> Arc<Option<Resumed>> {
+        self.tables().resumed.get(start, compute)
     }
 
     fn tables(&self) -> &Tables {

@@ -25,7 +25,7 @@ use tokio::{
 use super::{flush::Outbox, removed};
 use crate::{
     admission::admit,
-    fanout::Subscription,
+    fanout::{Subscription, resume_token},
     limits::{BEAT, FANOUT_NODES, FLUSH_BURST, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
     replica::{Change, heartbeat_interval},
     sessions::Registration,
@@ -66,6 +66,10 @@ async fn serve(
     let state = shared.replica.state();
     let is_large = state.node_count() >= FANOUT_NODES;
     let remembered = shared.replica.state_as_of(Revision(hello.last_revision)).unwrap_or(state);
+    if resume_token(shared, hello.epoch, hello.last_revision) == Some(hello.resume_token) {
+        // The token shows the same as the fingerprint, which takes the node's whole set to check.
+        hello.fingerprint = 0;
+    }
     let mut session = Session {
         shared,
         node,
@@ -212,14 +216,22 @@ impl Session<'_> {
             return Ok(());
         }
         self.dirty = false;
-        if let Some((hello, state)) = self.claim.take().map(|claim| *claim) {
-            self.outbox.resume(&hello, state);
+        let claim = self.claim.take().map(|claim| *claim);
+        let Some(mut batch) = self.feed.take() else { return Ok(()) };
+        if let Some((hello, state)) = claim {
+            let (earlier, later) = (state.revision(), batch.after.revision());
+            self.outbox.resume(&hello, state.clone());
+            if self.outbox.complete() > 0 {
+                batch.resume_from(self.node, state, || self.shared.replica.consensus().changed_between(earlier, later));
+            }
         }
-        let Some(batch) = self.feed.take() else { return Ok(()) };
         if batch.after.node(self.node).is_none() {
             return self.refuse(&batch.after, permit);
         }
-        let next = self.outbox.next(&batch, &self.feed, self.applied);
+        let mut next = self.outbox.next(&batch, &self.feed, self.applied);
+        if let Some(v1::SessionDown { down: Some(Down::Delta(delta)) }) = &mut next {
+            delta.resume_token = resume_token(self.shared, delta.epoch, delta.revision).unwrap_or(0);
+        }
         self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
         let mut pieces = next.map(pieces::cut).unwrap_or_default();
         if let Some(first) = pieces.pop_front() {

@@ -294,6 +294,38 @@ async fn a_node_that_comes_back_is_sent_only_what_has_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_resume_token_stands_in_for_the_fingerprint() {
+    let host = Host::init().await;
+    host.manager.as_ref().unwrap().set_build("test");
+    with_network(&host, true).await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let mut session = Session::open(&two, v1::Hello::default()).await;
+    session.until("the full set", |set| set.node.is_some()).await;
+    two.sessions().attach(attach(1, "web")).await.unwrap();
+    let token = loop {
+        if let Down::Delta(delta) = session.next().await {
+            break delta.resume_token;
+        }
+    };
+    let set = std::mem::take(&mut session.set);
+    drop(session);
+    two.sessions().attach(attach(2, "db")).await.unwrap();
+    for (resume_token, is_delta) in [(token, true), (token ^ 1, false), (0, false)] {
+        let hello = v1::Hello { epoch: set.epoch, last_revision: set.revision, fingerprint: 1, resume_token, ..Default::default() };
+        let mut again = Session::open(&two, hello).await;
+        again.set = set.clone();
+        let first = loop {
+            match again.next().await {
+                Down::Alive(_) => {}
+                other => break other,
+            }
+        };
+        assert_eq!((matches!(first, Down::Delta(_)), again.set.networks[0].endpoints.len()), (is_delta, 2), "{first:?}");
+    }
+    host.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_another_set_of_the_same_revision_gets_a_full_one() {
     let host = Host::init().await;
     with_network(&host, true).await;
