@@ -111,7 +111,12 @@ impl Simulation {
             }
         }
         let (failed, placement, reach) = (self.failed, placement.finish(), &self.reach_ms);
-        println!("{}", json!({"running": running, "failed": failed, "sessions": sessions, "placement": placement, "reach_ms": reach}));
+        let revisions = || self.nodes.iter().map(|node| node.ledger.current().revision);
+        let status = json!({
+            "running": running, "failed": failed, "sessions": sessions, "placement": placement, "reach_ms": reach,
+            "revisions": [revisions().min().unwrap_or(0), revisions().max().unwrap_or(0)],
+        });
+        println!("{status}");
     }
 }
 

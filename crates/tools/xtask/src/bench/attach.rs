@@ -103,6 +103,9 @@ pub struct AgentsStatus {
     pub sessions: BTreeMap<String, usize>,
     /// Changes when a task moves, or a node goes down or comes back.
     pub placement: u64,
+    /// The lowest and the highest revision of the nodes' assignments.
+    #[serde(default)]
+    pub revisions: Option<[u64; 2]>,
     /// After `reach`: how long each recorded change took to reach all nodes, if it did.
     #[serde(default)]
     pub reach_ms: Vec<Option<f64>>,

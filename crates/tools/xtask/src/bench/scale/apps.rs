@@ -7,12 +7,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use rcon_lab::process::in_pid_namespace_of;
+use rcon_lab::process::{in_pid_namespace_of, kill_pid};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, MANAGERS};
 use super::{START_TIME_MS, TASKS_PER_NODE, idle_load, replace_tasks, size};
 use crate::bench::node_scale::{cpu_seconds, resident_megabytes, wait};
 use crate::bench::report::quantile;
+use crate::bench::services::seconds_until;
 use crate::bench::site::{Another, IMAGE};
 use crate::bench::{Effort, Row};
 
@@ -26,6 +27,8 @@ const ISOLATED: u32 = 1;
 /// The real worker, and the most overlays that it joins.
 const REAL_NODE: &str = "h5";
 const REAL_OVERLAYS: usize = 16;
+/// How long a killed process may take to end.
+const KILLED: Duration = Duration::from_secs(10);
 
 /// An id, a description, a unit and a value.
 type Figure = (&'static str, String, &'static str, f64);
@@ -44,6 +47,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     figures.extend(changes(&mut cluster, window)?);
     figures.push(("rss", "highest resident memory of any manager".to_owned(), "MB", quantile(&cluster.megabytes("VmHWM")?, 1.0)));
     figures.extend(real_node(&mut cluster, overlays.min(REAL_OVERLAYS), window / 2)?);
+    figures.extend(failover(&mut cluster, window)?);
     let row = |(id, what, unit, value): Figure| {
         Row::new(&format!("scale.apps.{id}"), &format!("{what}; {nodes} nodes, {} tasks", cluster.tasks), unit, vec![value])
     };
@@ -124,4 +128,40 @@ fn real_node(cluster: &mut Cluster, overlays: usize, window: Duration) -> anyhow
         ("node.change.cpu", format!("their CPU for one replaced task, at {ISOLATED} a second"), "ms", replaced.milliseconds_each(idle)),
         ("node.rss", "their resident memory".to_owned(), "MB", memory),
     ])
+}
+
+/// Kills the manager with the most sessions. A service without tasks on the widest overlay is then a change that every node must get.
+fn failover(cluster: &mut Cluster, window: Duration) -> anyhow::Result<Option<Figure>> {
+    let before = cluster.agents.ask("status")?;
+    let Some([_, latest]) = before.revisions else {
+        eprintln!("SKIPPED scale.apps.failover: the simulated nodes of this build do not report their revisions");
+        return Ok(None);
+    };
+    let (address, _) = before.sessions.iter().max_by_key(|(_, count)| **count).context("no node has a session")?;
+    let has_address = |name: &&str| cluster.site.host(name).is_ok_and(|host| address.starts_with(&format!("{}:", host.address)));
+    let killed = MANAGERS.into_iter().find(has_address).with_context(|| format!("no manager has the address {address}"))?;
+    let survivor = MANAGERS[usize::from(killed == MANAGERS[0])];
+    let (daemon, begin) = (cluster.site.daemon(killed)?, Instant::now());
+    kill_pid(daemon, KILLED)?;
+    let mut attempts = 0;
+    seconds_until("a write is accepted", begin, || {
+        // A write whose answer was lost may have been accepted.
+        attempts += 1;
+        let name = format!("--name=late{attempts}");
+        let words = ["service", "create", "-d", "--no-resolve-image", "--replicas=0", "--network=app0", &name, "simulated"];
+        cluster.site.run(survivor, &words).map(|_| true)
+    })?;
+    let seconds = seconds_until("all nodes have a session and the change", begin, || {
+        let status = cluster.agents.ask("status")?;
+        let sessions: usize = status.sessions.iter().filter(|(manager, _)| *manager != address).map(|(_, count)| count).sum();
+        Ok(sessions == cluster.nodes && status.revisions.is_some_and(|[lowest, _]| lowest > latest))
+    })?;
+    wait(window);
+    ensure!(cluster.agents.ask("status")?.placement == before.placement, "after the failover a task has moved, or a node was down");
+    Ok(Some((
+        "failover",
+        "their manager is killed until all nodes have a session and a later change; no task moved".to_owned(),
+        "s",
+        seconds,
+    )))
 }

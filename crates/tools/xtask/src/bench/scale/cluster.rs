@@ -16,7 +16,7 @@ use crate::bench::site::{Another, Site};
 
 /// The address that the first node advertises. Nobody answers there, and the lab's fabric ends what is sent there.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 1);
-const MANAGERS: [&str; 3] = ["h1", "h2", "h3"];
+pub const MANAGERS: [&str; 3] = ["h1", "h2", "h3"];
 
 pub struct Cluster {
     /// Dropped before the lab.
