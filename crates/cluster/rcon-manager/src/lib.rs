@@ -38,6 +38,7 @@ mod reached_addresses;
 mod recovery;
 mod relays;
 mod replica;
+mod replication;
 mod reports;
 mod rotation;
 mod secrets;

@@ -185,3 +185,16 @@ pub const BACKUP_DELAY_PER_NODE_MS: u64 = 100;
 pub const BACKUP_RETRY_MS: u64 = 60_000;
 /// The longest error of a backup that is recorded; nodes supply parts of it.
 pub const BACKUP_ERROR_CHARS: usize = 1024;
+
+/// How long a node's request for the orders of its images waits for them to change.
+pub const REPLICA_POLL: Duration = Duration::from_secs(2);
+/// The least time between two decisions about standbys.
+pub const REPLICA_PAUSE: Duration = Duration::from_millis(25);
+/// How long a new leader waits for the standbys' reports before it answers without them.
+pub const REPLICA_WARM_UP: Duration = Duration::from_secs(5);
+/// The deadline for asking the leader for those reports.
+pub const REPLICA_SHARE_DEADLINE: Duration = Duration::from_secs(6);
+/// How often a command checks whether a conversion or a promotion has finished.
+pub const REPLICA_COMMAND_POLL: Duration = Duration::from_millis(100);
+/// How long such a command waits for a leader.
+pub const REPLICA_OUTAGE: Duration = Duration::from_secs(30);

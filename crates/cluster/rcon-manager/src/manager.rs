@@ -99,7 +99,11 @@ impl Manager {
     pub fn metrics(&self) -> String {
         let counters = self.counters.locked().clone();
         let state = self.state();
-        counters.text(&state) + &observe::backup_metrics(&state) + &observe::route_metrics(&state, rcon_clock::now_ms())
+        let standbys = crate::replication::views(&self.shared, &state);
+        counters.text(&state)
+            + &observe::backup_metrics(&state)
+            + &observe::route_metrics(&state, rcon_clock::now_ms())
+            + &observe::standbys::text(&standbys)
     }
 
     /// The state as it is applied here.

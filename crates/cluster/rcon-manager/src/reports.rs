@@ -61,6 +61,11 @@ impl SessionReportsHandler for ReportService {
         Ok(Response::new(v1::TaskReports { reports: at.shared.task_reports.in_memory(ids) }))
     }
 
+    async fn share_replicas(&self, request: Request<v1::ReplicaReports>) -> Result<Response<v1::ReplicaReports>, Status> {
+        let at = self.gate.admit(&table::SHARE_REPLICAS, &request).await?;
+        reply(crate::replication::leader::share(&at.shared, request.into_inner()).await)
+    }
+
     async fn probe_node(&self, request: Request<v1::ProbeNodeRequest>) -> Result<Response<v1::ProbeNodeResponse>, Status> {
         let at = self.gate.admit(&table::PROBE_NODE, &request).await?;
         Ok(Response::new(v1::ProbeNodeResponse { error: probes::probe(&at.shared, request.get_ref()).await }))

@@ -49,6 +49,8 @@ pub struct Shared {
     pub liveness: Mutex<Option<Liveness>>,
     /// Woken when `liveness` has something new.
     pub liveness_changed: tokio::sync::Notify,
+    /// What nodes report of the images of volumes with a standby.
+    pub(crate) replicas: crate::replication::leader::Table,
     /// How other managers are reached.
     pub peers: PeerClient,
     /// Joins that failed.
@@ -73,6 +75,7 @@ impl Shared {
             task_reports: TaskReports::default(),
             liveness: Mutex::new(None),
             liveness_changed: tokio::sync::Notify::new(),
+            replicas: Default::default(),
             join_failures: Mutex::new(FailureLimiter::default()),
             dns_records: Records::default(),
         }

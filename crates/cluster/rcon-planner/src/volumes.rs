@@ -18,6 +18,7 @@ mod needs;
 mod pins;
 mod resolver;
 mod sharing;
+pub mod standby;
 mod survey;
 mod tasks;
 mod warnings;

@@ -2,6 +2,7 @@
 
 mod identity;
 mod legacy;
+mod replications;
 
 use std::sync::Arc;
 
@@ -48,6 +49,7 @@ pub(crate) struct Volumes {
     pub(crate) inventories: OrdMap<NodeId, Inventory>,
     copies: OrdMap<(String, NodeId), Arc<v1::VolumeCopy>>,
     claims: OrdMap<ClaimKey, Arc<v1::VolumeClaim>>,
+    pub(crate) replications: OrdMap<u64, Arc<v1::Replication>>,
     pub(crate) index: VolumeIndex,
 }
 
@@ -131,6 +133,7 @@ impl Volumes {
             inventories: self.inventories.iter().map(inventory).collect(),
             copies: self.copies.values().map(|copy| copy.as_ref().clone()).collect(),
             claims: self.claims.values().map(|claim| claim.as_ref().clone()).collect(),
+            replications: self.replications.values().map(|record| record.as_ref().clone()).collect(),
         };
         (snapshot != v1::VolumesSnapshot::default()).then_some(snapshot)
     }
@@ -146,6 +149,7 @@ impl Volumes {
             stored.write_copy(&copy.name.clone(), convert::id("copy.node_id", &copy.node_id)?, Some(copy));
         }
         snapshot.claims.into_iter().for_each(|claim| stored.put_claim(claim));
+        stored.replications = snapshot.replications.into_iter().map(|record| (record.id, Arc::new(record))).collect();
         Ok(stored)
     }
 }

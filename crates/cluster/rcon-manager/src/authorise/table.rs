@@ -145,6 +145,10 @@ pub const VOLUME_MOVED: Rule = rule("Services", "VolumeMoved", ADMINISTRATORS);
 pub const LIST_VOLUMES: Rule = rule("Services", "ListVolumes", ADMINISTRATORS);
 /// Binds the slots of a volume to one node's copy.
 pub const ADOPT_VOLUME: Rule = rule("Services", "AdoptVolume", ADMINISTRATORS);
+/// Gives a volume a standby, or takes it away.
+pub const REPLICATE_VOLUME: Rule = rule("Services", "ReplicateVolume", ADMINISTRATORS);
+/// Binds the slots of a volume to its standby.
+pub const PROMOTE_VOLUME: Rule = rule("Services", "PromoteVolume", ADMINISTRATORS);
 /// Lets the slots of a volume start on an empty one.
 pub const FORGET_VOLUME: Rule = rule("Services", "ForgetVolume", ADMINISTRATORS);
 /// Stops the slots of a volume that is to be moved.
@@ -205,6 +209,8 @@ pub const STORE_CERTIFICATE: Rule = rule("NodeSession", "StoreCertificate", MEMB
 pub const READ_CLUSTER_AS_NODE: Rule = rule("NodeSession", "ReadCluster", MEMBERS);
 /// Stores which volumes the calling node has.
 pub const REPORT_VOLUMES: Rule = rule("NodeSession", "ReportVolumes", MEMBERS);
+/// Reports the caller's images of volumes, and returns its orders.
+pub const SYNC_REPLICAS: Rule = rule("NodeSession", "SyncReplicas", MEMBERS);
 /// Says which of the calling node's volumes services need.
 pub const FIND_NEEDED_VOLUMES: Rule = rule("NodeSession", "FindNeededVolumes", MEMBERS);
 /// Says which of the caller's images services need.
@@ -219,6 +225,8 @@ pub const COLLECT_SESSIONS: Rule = rule("SessionReports", "Collect", MANAGERS);
 pub const COLLECT_TASKS: Rule = rule("SessionReports", "CollectTasks", MANAGERS);
 /// Whether a manager can connect to a node that is to be one.
 pub const PROBE_NODE: Rule = rule("SessionReports", "ProbeNode", MANAGERS);
+/// Passes nodes' reports of their images to the leader, or asks for them.
+pub const SHARE_REPLICAS: Rule = rule("SessionReports", "ShareReplicas", MANAGERS);
 /// Makes the caller a member.
 pub const JOIN: Rule = rule("CertificateAuthority", "Join", JOINERS);
 /// A new certificate for a member.
@@ -266,6 +274,8 @@ pub const TABLE: &[Rule] = &[
     VOLUME_MOVED,
     LIST_VOLUMES,
     ADOPT_VOLUME,
+    REPLICATE_VOLUME,
+    PROMOTE_VOLUME,
     FORGET_VOLUME,
     BEGIN_VOLUME_MOVE,
     END_VOLUME_MOVE,
@@ -296,6 +306,7 @@ pub const TABLE: &[Rule] = &[
     STORE_CERTIFICATE,
     READ_CLUSTER_AS_NODE,
     REPORT_VOLUMES,
+    SYNC_REPLICAS,
     FIND_NEEDED_VOLUMES,
     FIND_NEEDED_IMAGES,
     LIST_SERVICE_IMAGES,
@@ -303,6 +314,7 @@ pub const TABLE: &[Rule] = &[
     COLLECT_SESSIONS,
     COLLECT_TASKS,
     PROBE_NODE,
+    SHARE_REPLICAS,
     JOIN,
     RENEW,
     STANDING,

@@ -52,6 +52,8 @@ const EXPECTED: &str = "
     Services.VolumeMoved            x x - - - - - - - -
     Services.ListVolumes            x x - - - - - - - -
     Services.AdoptVolume            x x - - - - - - - -
+    Services.ReplicateVolume        x x - - - - - - - -
+    Services.PromoteVolume          x x - - - - - - - -
     Services.ForgetVolume           x x - - - - - - - -
     Services.BeginVolumeMove        x x - - - - - - - -
     Services.EndVolumeMove          x x - - - - - - - -
@@ -82,6 +84,7 @@ const EXPECTED: &str = "
     NodeSession.StoreCertificate    - x x x - - - - - -
     NodeSession.ReadCluster         - x x x - - - - - -
     NodeSession.ReportVolumes       - x x x - - - - - -
+    NodeSession.SyncReplicas        - x x x - - - - - -
     NodeSession.FindNeededVolumes   - x x x - - - - - -
     NodeSession.FindNeededImages    - x x x - - - - - -
     NodeSession.ListServiceImages   - x - - - - - - - -
@@ -89,6 +92,7 @@ const EXPECTED: &str = "
     SessionReports.Collect          - x - - - - - - - -
     SessionReports.CollectTasks     - x - - - - - - - -
     SessionReports.ProbeNode        - x - - - - - - - -
+    SessionReports.ShareReplicas    - x - - - - - - - -
     CertificateAuthority.Join       - - - - x x - - x x
     CertificateAuthority.Renew      - x x x x - - - - -
     CertificateAuthority.Standing   - x x x - - - - - -

@@ -125,6 +125,9 @@ pub(super) async fn remove(shared: &Shared, request: &v1::RemoveNodeRequest) -> 
 fn lost_volumes(state: &State, node: NodeId, hostname: &str) -> Vec<String> {
     let copies = rcon_planner::volumes::only_copies(state, node);
     let warning = |v1::VolumeView { name, slots, .. }: &v1::VolumeView| {
+        if state.replication_of(name, node).is_some_and(|record| record.standby().is_some()) {
+            return format!("node `{hostname}` is the primary of volume `{name}`; use its standby with `rconctl volume promote {name}`");
+        }
         let users = slots.first().map(|slot| format!(" of {slot}{}", if slots.len() > 1 { " and other slots" } else { "" }));
         let remedy = "join the host again, or restore a backup with `rconctl volume import` and `rconctl volume adopt`";
         format!("node `{hostname}` has the only copy of volume `{name}`{}; {remedy}", users.unwrap_or_default())

@@ -28,6 +28,7 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         }
         tracing::info!("this manager is now the leader");
         *shared.liveness.locked() = Some(Liveness::new(shared.sessions.now()));
+        shared.replicas.set_leading(true);
         let mut work = JoinSet::new();
         work.spawn(rcon_spawn::boxed(loops::liveness(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(loops::membership(Arc::clone(&shared))));
@@ -36,11 +37,13 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         work.spawn(rcon_spawn::boxed(alerts::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(alerts::run_heartbeat(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(orchestration::run(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(crate::replication::leader::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(withdrawal::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(certificates::run(Arc::clone(&shared))));
         let ended = leads.wait_for(|leads| !*leads).await.is_err();
         work.shutdown().await;
         *shared.liveness.locked() = None;
+        shared.replicas.set_leading(false);
         if ended {
             return;
         }

@@ -92,6 +92,7 @@ pub fn sample_metrics() -> String {
     Counters::default().render(&[("", v1::ServiceView::default(), ServiceCounters::default())], 0)
         + &super::backups::text(&v1::BackupStatus::default())
         + &super::routes::sample()
+        + &super::standbys::sample()
 }
 
 /// Each sample is what follows the name, and a value.

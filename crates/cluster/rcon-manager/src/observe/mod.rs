@@ -4,6 +4,7 @@ mod backups;
 mod events;
 mod metrics;
 mod routes;
+pub mod standbys;
 
 use std::{
     collections::BTreeSet,

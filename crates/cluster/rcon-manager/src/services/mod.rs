@@ -13,7 +13,7 @@ mod stacks;
 pub(crate) mod tasks;
 mod validate;
 pub(crate) mod views;
-mod volumes;
+pub(crate) mod volumes;
 
 use rcon_proto::v1;
 use rcon_rpc::{
@@ -152,6 +152,16 @@ impl ServicesHandler for ServicesApi {
     async fn adopt_volume(&self, request: Request<v1::AdoptVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {
         let at = self.gate.admit(&table::ADOPT_VOLUME, &request).await?;
         reply(volumes::adopt(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn replicate_volume(&self, request: Request<v1::ReplicateVolumeRequest>) -> Result<Response<v1::ReplicationChange>, Status> {
+        let at = self.gate.admit(&table::REPLICATE_VOLUME, &request).await?;
+        reply(crate::replication::commands::replicate(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn promote_volume(&self, request: Request<v1::PromoteVolumeRequest>) -> Result<Response<v1::ReplicationChange>, Status> {
+        let at = self.gate.admit(&table::PROMOTE_VOLUME, &request).await?;
+        reply(crate::replication::commands::promote(&at.shared, &request.into_inner()).await)
     }
 
     async fn forget_volume(&self, request: Request<v1::ForgetVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {

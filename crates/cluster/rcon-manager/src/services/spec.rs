@@ -57,6 +57,9 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     order::normalise(state, &mut spec);
     drain::normalise(state, &mut spec);
     required_volumes(state, &mut spec);
+    if rcon_planner::volumes::standby::validate(&spec)? {
+        crate::feature_level::require_level(state, rcon_proto::replication::STANDBY_LEVEL, "keep standbys of volumes")?;
+    }
     super::cluster_ports::check_service(state, &spec)?;
     crate::certificates::from_job::check_spec(state, &spec)?;
     process::validate(state, &spec)?;

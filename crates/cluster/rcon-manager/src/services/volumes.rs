@@ -15,7 +15,8 @@ use crate::{
 };
 
 pub(super) async fn list(shared: &Shared, name: &str) -> Result<v1::ListVolumesResponse, Failure> {
-    Ok(v1::ListVolumesResponse { volumes: volumes::recorded_copies(&shared.replica.read().await?, name), warnings: Vec::new() })
+    let state = shared.replica.read().await?;
+    Ok(v1::ListVolumesResponse { volumes: crate::replication::list(shared, &state, name).await?, warnings: Vec::new() })
 }
 
 pub(super) async fn adopt(shared: &Shared, request: &v1::AdoptVolumeRequest) -> Result<v1::VolumeChange, Failure> {
@@ -84,7 +85,11 @@ pub(super) async fn moved(shared: &Shared, request: &v1::VolumeMovedRequest) -> 
 }
 
 /// Proposes a decision, and decides again if copies or claims have changed in between.
-async fn run<A: Default>(shared: &Shared, dry_run: bool, decide: impl Fn(&State) -> Result<Decision<A>, Failure>) -> Result<A, Failure> {
+pub(crate) async fn run<A: Default>(
+    shared: &Shared,
+    dry_run: bool,
+    decide: impl Fn(&State) -> Result<Decision<A>, Failure>,
+) -> Result<A, Failure> {
     let mut answer = A::default();
     let change = |state: &State| {
         let decision = decide(state)?;

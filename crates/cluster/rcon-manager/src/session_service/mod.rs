@@ -151,6 +151,12 @@ impl NodeSessionHandler for SessionService {
         reply(volumes::report(&at.shared, node, request.into_inner()).await)
     }
 
+    async fn sync_replicas(&self, request: Request<v1::SyncReplicasRequest>) -> Result<Response<v1::SyncReplicasResponse>, Status> {
+        let at = self.gate.admit(&table::SYNC_REPLICAS, &request).await?;
+        let node = at.caller.node().map_err(refused)?;
+        reply(crate::replication::sync::sync(&at.shared, node, request.into_inner()).await)
+    }
+
     async fn find_needed_volumes(
         &self,
         request: Request<v1::FindNeededVolumesRequest>,

@@ -267,7 +267,13 @@ impl Session<'_> {
         self.next_tick = Instant::now() + self.told_interval.duration();
         let interval_ms = self.told_interval.to_wire();
         let wants_volume_report = state.awaits_volume_report(self.node) || state.unstored_copy_ids(self.node).next().is_some();
-        let beat = v1::Beat { applied_revision: self.outbox.complete(), seen_at: self.seen_at.clone(), interval_ms, wants_volume_report };
+        let beat = v1::Beat {
+            applied_revision: self.outbox.complete(),
+            seen_at: self.seen_at.clone(),
+            interval_ms,
+            wants_volume_report,
+            wants_replica_report: state.awaits_replica_report(self.node),
+        };
         let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.
         let _ = down.try_send(Ok(alive));

@@ -28,6 +28,7 @@ pub(crate) enum Filter {
     MissingDevices,
     ReservedDevices,
     Drivers,
+    Standbys,
     Constraints,
     Platform,
     Policy,
@@ -35,13 +36,14 @@ pub(crate) enum Filter {
     ReplicasPerNode,
 }
 
-const OF_NODE: [Filter; 9] = [
+const OF_NODE: [Filter; 10] = [
     Filter::Available,
     Filter::FeatureLevel,
     Filter::Secrets,
     Filter::Routes,
     Filter::CertificateJobs,
     Filter::Drivers,
+    Filter::Standbys,
     Filter::Constraints,
     Filter::Platform,
     Filter::Policy,
@@ -70,6 +72,7 @@ impl Filter {
                 container
                     .is_none_or(|(container, node)| missing_volume_driver(container, node).is_none() && has_log_driver(container, node))
             }
+            Self::Standbys => !state.has_copy_ids() || crate::volumes::standby::supports(template, node),
             Self::Constraints => constraint::satisfied(task, node),
             Self::Platform => supports_platform(task, node),
             Self::Policy => description.is_none() || enforces_policy(state, template, node),
@@ -90,6 +93,7 @@ impl Filter {
             Self::Secrets => format!("rcond is too old for secrets and configs on {nodes}: upgrade it"),
             Self::Routes => format!("rcond is too old for routes on {nodes}: upgrade it"),
             Self::CertificateJobs => format!("rcond is too old for jobs that renew a certificate on {nodes}: upgrade it"),
+            Self::Standbys => format!("no support for volumes with a standby on {nodes}: they need btrfs, btrfs-progs and loop devices"),
             Self::Resources => format!("insufficient resources on {nodes}"),
             Self::MissingDevices => format!("insufficient resources on {nodes}: missing CDI devices"),
             Self::ReservedDevices => format!("insufficient resources on {nodes}: CDI devices reserved by other tasks"),

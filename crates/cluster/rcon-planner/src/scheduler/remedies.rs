@@ -62,6 +62,7 @@ impl Remedies<'_> {
                         | Filter::Drivers
                         | Filter::Platform
                         | Filter::Policy
+                        | Filter::Standbys
                 )
             };
             let effort = (node.state() != NodeState::Ready || obstacles.iter().any(is_hard), obstacles.len());
@@ -120,6 +121,10 @@ impl Remedies<'_> {
                     if !steps.contains(&step) {
                         steps.push(step);
                     }
+                }
+                Filter::Standbys => {
+                    let why = volumes::standby::check_support(node).err().unwrap_or_default();
+                    steps.push(format!("make node {host} support standbys ({why})"));
                 }
                 Filter::Drivers => {
                     let Some((container, description)) = task.and_then(|task| task.container.as_ref()).zip(node.description.as_ref())

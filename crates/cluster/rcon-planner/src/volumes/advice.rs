@@ -37,6 +37,9 @@ impl Advice<'_> {
     pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<PendingDetail> {
         Some(match obstacle {
             Obstacle::Migrating => return None,
+            Obstacle::Replication { name, node, .. } if self.is_gone(*node) => self.on_lost_node(name, *node),
+            Obstacle::Replication { why, .. } if why.is_empty() => return None,
+            Obstacle::Replication { name, why, .. } => waiting(format!("volume `{name}` {why}")),
             Obstacle::Moving { name, from, .. } if self.is_gone(*from) => self.on_lost_node(name, *from),
             Obstacle::Moving { name, from, to } => self.on_move(name, *from, *to),
             Obstacle::Missing { name, node } if self.template.mode().is_global() => {
@@ -314,6 +317,9 @@ impl Advice<'_> {
         let state = self.state;
         if state.feature_level() < VOLUMES_LEVEL {
             return format!("upgrade rcond on all managers (`rconctl node ls` shows their versions) to be able to replace volume `{name}`");
+        }
+        if let Some(advice) = super::standby::promotion_advice(state, name, lost) {
+            return advice;
         }
         let option = self.copy_option(name, lost);
         let elsewhere =

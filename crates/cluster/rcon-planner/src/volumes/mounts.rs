@@ -25,6 +25,8 @@ pub(super) struct SlotVolume {
     pub is_bind: bool,
     /// The mount says that the volume is not missing when its files are gone.
     pub may_be_empty: bool,
+    /// The standby that the mount asks for.
+    pub standby: Option<v1::ReplicationSettings>,
     /// As the mount names it.
     pub source: String,
 }
@@ -64,13 +66,23 @@ pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: O
             continue;
         }
         let Some((name, pattern)) = expand(state, template, &volume.name, slot, node) else { continue };
+        let standby = volume.replication().ok().flatten().filter(|_| state.has_copy_ids());
         match volumes.iter_mut().find(|known| known.name == name) {
-            Some(known) => known.writable |= !mount.read_only,
+            Some(known) => (known.writable, known.standby) = (known.writable || !mount.read_only, known.standby.or(standby)),
             None => {
                 let is_bind = volume.is_external() && !volume.is_shared() && tracks_bind(state, &name);
                 let (declared_external, source) = (volume.is_external() && !is_bind, volume.name.clone());
                 let may_be_empty = state.has_copy_ids() && volume.has_flag(MAY_BE_EMPTY_LABEL);
-                volumes.push(SlotVolume { name, pattern, writable: !mount.read_only, declared_external, is_bind, may_be_empty, source });
+                volumes.push(SlotVolume {
+                    name,
+                    pattern,
+                    writable: !mount.read_only,
+                    declared_external,
+                    is_bind,
+                    may_be_empty,
+                    standby,
+                    source,
+                });
             }
         }
     }

@@ -33,9 +33,18 @@ const REMEMBERED_ATTEMPTS: usize = 16;
 pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64) -> Result<Decision<v1::VolumeMove>, Failure> {
     check_ready(state, name)?;
     let Some(source) = source(state, name, from, to)? else { return Ok(Decision::default()) };
+    if source.node().is_some_and(|node| state.replication_of(name, node).is_some()) {
+        let answer =
+            v1::VolumeMove { phase: VolumeMovePhase::Replicated.into(), from_node_id: source.node_id.clone(), ..Default::default() };
+        return Ok(Decision { answer, ..Decision::default() });
+    }
     let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return arrived(state, name, to) };
     let copies = companions(state, source, from);
     check_nodes(state, name, from, to)?;
+    if let Some(other) = copies.iter().find(|copy| state.replication_of(&copy.name, from).is_some()) {
+        let message = format!("a slot uses volume `{name}` together with `{}`, which has a standby", other.name);
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!("move `{}` first", other.name)));
+    }
     let mut answer = describe(state, &copies, to);
     let claims = || copies.iter().flat_map(|copy| state.claims_on(&copy.name, Some(from)));
     claims().try_for_each(|claim| check_name_on(state, claim, to))?;
@@ -153,7 +162,7 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
 }
 
 /// A copy, and the local copies on its node that cannot be parted from it because a slot uses both. It is the first.
-fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
+pub(super) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
     let (mut copies, mut visited) = (vec![copy], 0);
     while let Some(copy) = copies.get(visited).copied() {
         let claims = state.claims_on(&copy.name, Some(node)).flat_map(|claim| state.claims_of_slot(&claim.service, claim.slot));
@@ -168,7 +177,7 @@ fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> V
 }
 
 /// A move with its destination, the slots that will run there, and why others will not.
-fn describe(state: &State, copies: &[&v1::VolumeCopy], to: NodeId) -> v1::VolumeMove {
+pub(super) fn describe(state: &State, copies: &[&v1::VolumeCopy], to: NodeId) -> v1::VolumeMove {
     let (mut slots, mut warnings) = (BTreeSet::new(), BTreeSet::new());
     for (claim, why) in arrivals(state, copies, to) {
         if let Some(why) = why {
@@ -238,7 +247,7 @@ fn check_destination(state: &State, copy: &v1::VolumeCopy, to: NodeId) -> Result
 }
 
 /// One claim of each slot that mounts the copies, and why it cannot run on the node beside those before it. Running slots come first.
-fn arrivals<'a>(state: &'a State, copies: &[&v1::VolumeCopy], node: NodeId) -> Vec<(&'a v1::VolumeClaim, Option<String>)> {
+pub(super) fn arrivals<'a>(state: &'a State, copies: &[&v1::VolumeCopy], node: NodeId) -> Vec<(&'a v1::VolumeClaim, Option<String>)> {
     let claims = copies.iter().flat_map(|copy| state.claims_on(&copy.name, copy.node())).filter(|claim| !state.is_claim_idle(claim));
     let entry =
         |claim: &'a v1::VolumeClaim| Some(((!is_running(state, claim), claim.slot_name()), (claim, mounting_template(state, claim)?)));
@@ -262,7 +271,7 @@ fn lacking_volume(state: &State, slot: &v1::VolumeClaim, node: NodeId) -> Option
 }
 
 /// The current template of a claim's service, if it still mounts the volume.
-fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
+pub(super) fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
     let mounts_it =
         |template: &&v1::Template| mounts::of_slot(state, template, claim.slot, claim.node()).iter().any(|used| used.name == claim.name);
     mounts::current_template(state, &claim.service).filter(mounts_it)

@@ -17,11 +17,13 @@ use super::{
 /// The existing services that would use a node's volume again, sorted.
 ///
 /// A volume without a record counts for every service that names it: it may be a restored backup that is yet to be adopted. So does
-/// one that was given up, while a current copy is unavailable.
+/// one that was given up, while a current copy is unavailable, and a former primary, which has the writes that a promotion lost.
 #[must_use]
 pub fn services_needing(state: &State, name: &str, node: NodeId) -> Vec<String> {
     let is_given_up = state.volume_copy(name, node).is_some_and(|copy| match CopyState::of(copy) {
-        CopyState::Obsolete => true,
+        CopyState::Obsolete => {
+            !state.replications().any(|record| record.volumes.contains(&copy.name) && record.nodes().any(|own| own == node))
+        }
         CopyState::Incoming => !state.is_move_destination(copy),
         CopyState::Reserved | CopyState::Current | CopyState::Leaving { .. } => false,
     });

@@ -43,6 +43,12 @@ pub(crate) enum Obstacle {
         from: NodeId,
         to: NodeId,
     },
+    /// Its replication lets no task start on that node; `why` continues a sentence about the volume, and is empty during a switch.
+    Replication {
+        name: String,
+        node: NodeId,
+        why: String,
+    },
     /// The node of its copy does not have it any more.
     Missing {
         name: String,

@@ -57,6 +57,11 @@ impl<'a> Resolver<'a> {
             let name = volume.claim(state, &template.service_name, slot).map_or(volume.name, |claim| claim.name.clone());
             needs.volumes.push(Need { name, place, effect });
         }
+        if state.replications().next().is_some() {
+            let volumes = mounts::of_slot(state, template, slot, None);
+            let mut nodes = needs.volumes.iter().filter_map(|need| need.place.nodes()).flatten();
+            nodes.try_for_each(|node| super::standby::check_slot(state, &volumes, node))?;
+        }
         self.check_earlier_tasks(slot, &needs)?;
         self.check_choices(&needs).map(|()| needs)
     }

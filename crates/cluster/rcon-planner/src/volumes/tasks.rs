@@ -24,6 +24,7 @@ pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1
         pattern: volume.pattern,
         declared_external: volume.declared_external,
         may_be_empty: volume.may_be_empty,
+        wants_standby: volume.standby.is_some(),
     };
     let volumes = || mounts::of_slot(state, template, task.slot, Some(node)).into_iter().map(planned).collect();
     (task.slot > 0 && state.feature_level() >= VOLUMES_LEVEL).then(|| v1::PlannedVolumes { volumes: volumes() })
@@ -44,7 +45,9 @@ pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
     let is_moving = |volume: &SlotVolume| state.volume_copy(&volume.name, node).is_some_and(|copy| copy.destination().is_some());
     pins::of_slot(state, template, task.slot).is_some_and(|pin| pin != node)
         || task.volumes.iter().any(|volume| super::lost_history::replacement(state, &volume.name, node).is_some())
-        || mounts::of_task(state, task).iter().any(|volume| is_moving(volume) || is_superseded(state, task, volume))
+        || mounts::of_task(state, task)
+            .iter()
+            .any(|volume| is_moving(volume) || is_superseded(state, task, volume) || super::standby::must_stop(state, task, volume))
 }
 
 /// Whether no task of this template may run in the slot of `old` before that has ended.

@@ -41,6 +41,7 @@ impl World {
         let stage = match decision.answer.phase() {
             VolumeMovePhase::Copy => Stage::WaitUntilUnused,
             VolumeMovePhase::Committed => Stage::RemoveOriginal(0),
+            VolumeMovePhase::Replicated => unreachable!("these episodes have no standbys"),
             VolumeMovePhase::Unrecorded => {
                 self.move_unrecorded(name, from, to);
                 return Ok(());

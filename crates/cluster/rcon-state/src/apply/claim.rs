@@ -55,6 +55,7 @@ impl Transition {
             old.iter().for_each(|old| self.release_claim(old));
             return None;
         }
+        let replicated = volume.wants_standby || self.state.replication_of(name, node).is_some();
         let as_mounted = |copy| if volume.may_be_empty { v1::VolumeCopy { may_be_empty: true, had_files: false, ..copy } } else { copy };
         if let Some((copy, mut claim)) = kept.cloned().map(as_mounted).zip(old.clone()) {
             if kept != Some(&copy) {
@@ -64,7 +65,7 @@ impl Transition {
                 claim.epoch = self.state.epoch();
                 self.volumes_mut().put_claim(claim.clone());
             }
-            return Some(task_volume(&copy, &claim));
+            return Some(task_volume(&copy, &claim, replicated));
         }
         let claim = self.dated(v1::VolumeClaim { service: service.to_owned(), slot, name: name.clone(), ..v1::VolumeClaim::default() });
         let reset = old.as_ref().map_or(0, |old| old.reset);
@@ -80,7 +81,7 @@ impl Transition {
         let replaced: Vec<v1::VolumeClaim> = self.state.claims_on(name, Some(node)).filter(is_replaced).cloned().collect();
         replaced.iter().for_each(|other| self.volumes_mut().remove_claim(other));
         old.iter().for_each(|old| self.release_claim(old));
-        let claimed = task_volume(&copy, &claim);
+        let claimed = task_volume(&copy, &claim, replicated);
         // Such a claim must not end with a task that never starts: it may be the only record of which copy is the right one.
         // After a restore the slot may have run here under a later claim than `old`. The time of the new one would hide that.
         let has_run_here = old.as_ref().zip(reported.as_ref()).is_some_and(|(old, volume)| {
@@ -192,12 +193,13 @@ impl Transition {
 }
 
 /// What a task's node checks and stores before the start.
-fn task_volume(copy: &v1::VolumeCopy, claim: &v1::VolumeClaim) -> v1::TaskVolume {
+fn task_volume(copy: &v1::VolumeCopy, claim: &v1::VolumeClaim, replicated: bool) -> v1::TaskVolume {
     v1::TaskVolume {
         name: copy.name.clone(),
         must_exist: CopyState::of(copy) == CopyState::Current,
         claimed_ms: claim.claimed_ms,
         identity: copy.identity(),
         generation: claim.generation,
+        replicated,
     }
 }

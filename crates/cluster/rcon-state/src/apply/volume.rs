@@ -94,6 +94,17 @@ impl Transition {
             let claim = self.dated(claim.clone());
             self.volumes_mut().put_claim(claim);
         }
+        for id in &edit.removed_replications {
+            self.volumes_mut().replications.remove(id);
+        }
+        for record in &edit.replications {
+            record.volumes.iter().try_for_each(|name| check_name(name))?;
+            let old = self.volumes_mut().replications.insert(record.id, record.clone().into());
+            for record in old.as_deref().into_iter().chain([record]) {
+                let Some(node) = record.primary() else { continue };
+                services.extend(record.volumes.iter().flat_map(|name| self.claimants(name, node)));
+            }
+        }
         let edited = edit.copies.iter().chain(&edit.removed_copies).flat_map(|copy| self.state.claims_on(&copy.name, copy.node()));
         let is_bound = |claim: &v1::VolumeClaim| {
             claim.node().is_none_or(|node| self.state.volume_copy(&claim.name, node).is_some_and(v1::VolumeCopy::is_current))

@@ -231,7 +231,7 @@ fn assign(state: &State, task: &v1::Task, node: u8, is_stale: bool) -> Op {
         let foreign_copies = state.foreign_copies(&volume.name, &template.service_name) + u32::from(is_stale);
         if volumes.iter().all(|known| known.name != volume.name) {
             let (name, declared_external) = (volume.name.clone(), volume.is_external());
-            volumes.push(v1::PlannedVolume { name, pattern: String::new(), declared_external, foreign_copies, may_be_empty: false });
+            volumes.push(v1::PlannedVolume { name, declared_external, foreign_copies, ..Default::default() });
         }
     }
     Op::AssignTask(v1::AssignTask {

@@ -93,6 +93,11 @@ impl Control {
         ServicesClient::new(self.channel()?).end_volume_move(request).await.map(drop).map_err(status_to_failure)
     }
 
+    /// Makes the standby of a volume its primary.
+    pub async fn promote_volume(&self, request: v1::PromoteVolumeRequest) -> Result<v1::ReplicationChange, Failure> {
+        Ok(ServicesClient::new(self.channel()?).promote_volume(request).await.map_err(status_to_failure)?.into_inner())
+    }
+
     fn client(&self) -> Result<ControlClient<Channel>, Failure> {
         self.channel().map(ControlClient::new)
     }

@@ -17,7 +17,7 @@ use rcon_rpc::{
     tonic::{Request, Status, Streaming},
     v1::node_volumes_client::NodeVolumesClient,
 };
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -79,8 +79,19 @@ impl ClusterVolumes {
         let plan = self.control.begin_volume_move(asked, true).await?;
         match plan.phase() {
             v1::VolumeMovePhase::Unrecorded => self.relocate_unused(asked, members).await,
+            v1::VolumeMovePhase::Replicated => Box::pin(self.hand_over(asked, &plan, &members)).await,
             _ => Box::pin(slot_move::run(self, asked, &plan, &members)).await,
         }
+    }
+
+    /// Has the managers move a volume through its standby.
+    async fn hand_over(&self, asked: &v1::MoveVolumeRequest, plan: &v1::VolumeMove, members: &[Member]) -> Result<v1::VolumeView, Failure> {
+        let from_node = NodeId::from_slice(&plan.from_node_id).map(|node| node.to_string()).unwrap_or_default();
+        let (volume, node) = (asked.volume.clone(), asked.to.clone());
+        let request = v1::PromoteVolumeRequest { volume, node, from_node, is_move: true, ..Default::default() };
+        let v1::ReplicationChange { slots, node_id, warnings, .. } = self.control.promote_volume(request).await?;
+        let node = members.iter().find(|member| id_bytes(member.id) == node_id).map_or(&asked.to, |member| &member.hostname).clone();
+        Ok(v1::VolumeView { name: asked.volume.clone(), driver: LOCAL.to_owned(), node, node_id, slots, warnings, ..Default::default() })
     }
 
     /// Streams a volume into a new or empty one on another node, which gets `created_ms`. Its warnings say what was not kept.

@@ -7,13 +7,14 @@ use rcon_proto::{Bytes, v1};
 /// Gives the listed volumes their slots and conditions, and adds the recorded ones that are lost or that no node could list.
 pub(super) fn add_records(listed: &mut Vec<v1::VolumeView>, recorded: Vec<v1::VolumeView>, filters: &[String]) {
     let key = |volume: &v1::VolumeView| (volume.name.clone(), volume.node_id.clone());
+    let (standbys, recorded): (Vec<_>, Vec<_>) = recorded.into_iter().partition(|record| record.is_standby);
     let mut recorded: BTreeMap<(String, Bytes), v1::VolumeView> = recorded.into_iter().map(|volume| (key(&volume), volume)).collect();
     for volume in listed.iter_mut() {
         if let Some(record) = recorded.remove(&key(volume)) {
-            (volume.slots, volume.condition) = (record.slots, record.condition);
+            (volume.slots, volume.condition, volume.replication) = (record.slots, record.condition, record.replication);
         }
     }
-    listed.extend(recorded.into_values().filter(|record| !record.condition.is_empty() && passes(record, filters)));
+    listed.extend(recorded.into_values().chain(standbys).filter(|record| !record.condition.is_empty() && passes(record, filters)));
 }
 
 /// A record has only a name and a driver, so it passes no other filter. Values of one key are alternatives.

@@ -1,0 +1,103 @@
+//! The leader's table of what nodes report of their images, and the loop that acts on it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use rcon_planner::volumes::standby::Reports;
+use rcon_proto::{convert::id_bytes, v1};
+use rcon_state::ObjectKey;
+use rcon_types::Failure;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout_at},
+};
+
+use super::{from_wire, no_leader, standbys};
+use crate::{
+    limits::{BEAT, REPLICA_PAUSE, REPLICA_WARM_UP},
+    replica::Change,
+    shared::Shared,
+};
+
+/// The reports, and when this manager began to collect them. Empty while another one leads.
+#[derive(Default)]
+pub struct Table(watch::Sender<Option<(Instant, Arc<Reports>)>>);
+
+impl Table {
+    /// `None` unless this manager leads.
+    pub fn reports(&self) -> Option<Arc<Reports>> {
+        self.0.borrow().as_ref().map(|(_, reports)| Arc::clone(reports))
+    }
+
+    /// Starts with no reports, as those of an earlier leadership are outdated.
+    pub fn set_leading(&self, leads: bool) {
+        self.0.send_replace(leads.then(|| (Instant::now(), Arc::default())));
+    }
+}
+
+/// Stores reports, and returns those of all nodes on the same images. Without any, returns all.
+pub async fn share(shared: &Shared, new: v1::ReplicaReports) -> Result<v1::ReplicaReports, Failure> {
+    let (new, state, table) = (from_wire(new), shared.replica.state(), &shared.replicas);
+    let (wants_all, ids) = (new.is_empty(), new.values().flatten().map(|image| image.id).collect::<BTreeSet<u64>>());
+    if wants_all {
+        warm_up(shared).await;
+    }
+    table.0.send_if_modified(|table| {
+        let Some((_, reports)) = table else { return false };
+        let is_news = new.iter().any(|(node, images)| reports.get(node) != Some(images));
+        if is_news {
+            let reports = Arc::make_mut(reports);
+            reports.extend(new);
+            reports.retain(|node, _| state.node(*node).is_some());
+        }
+        is_news
+    });
+    let reports = table.reports().ok_or_else(no_leader)?;
+    let nodes = reports.iter().map(|(node, images)| v1::NodeReplicas {
+        node_id: id_bytes(*node),
+        replicas: images.iter().filter(|image| wants_all || ids.contains(&image.id)).cloned().collect(),
+    });
+    Ok(v1::ReplicaReports { nodes: nodes.filter(|node| wants_all || !node.replicas.is_empty()).collect() })
+}
+
+/// A new leader gives the standbys time to report, or it would say that they have no snapshot.
+async fn warm_up(shared: &Shared) {
+    let (state, mut table) = (shared.replica.state(), shared.replicas.0.subscribe());
+    let since = table.borrow().as_ref().map_or_else(Instant::now, |(since, _)| *since);
+    let mut expected: Vec<_> = state.replications().filter_map(v1::Replication::standby).collect();
+    expected.retain(|node| state.node(*node).is_some_and(|node| node.state() == v1::NodeState::Ready));
+    let complete =
+        table.wait_for(|table| table.as_ref().is_some_and(|(_, reports)| expected.iter().all(|node| reports.contains_key(node))));
+    let _ = timeout_at(since + REPLICA_WARM_UP, complete).await;
+}
+
+/// Takes each replication to its next step, for as long as this manager leads.
+pub async fn run(shared: Arc<Shared>) {
+    let (mut revisions, mut table) = (shared.replica.revision(), shared.replicas.0.subscribe());
+    loop {
+        revisions.mark_unchanged();
+        table.mark_unchanged();
+        let (reports, state) = (shared.replicas.reports().unwrap_or_default(), shared.replica.state());
+        let edit = standbys(&state, &reports).next_edit();
+        let has_timers = edit.is_some() || state.replications().next().is_some();
+        if let Some(edit) = edit {
+            let records = edit.replications.clone();
+            let change = Change::new(vec![v1::op::Op::EditVolumes(edit)]).relying_on(ObjectKey::Volumes);
+            match shared.replica.propose(change, &state).await {
+                Ok(_) => records.iter().for_each(log),
+                Err(failure) => tracing::debug!(%failure, "could not store the next step of a standby"),
+            }
+        }
+        drop((reports, state));
+        sleep(REPLICA_PAUSE).await;
+        tokio::select! {
+            changed = revisions.changed() => if changed.is_err() { return },
+            _ = table.changed() => {}
+            () = sleep(BEAT), if has_timers => {}
+        }
+    }
+}
+
+pub(super) fn log(record: &v1::Replication) {
+    let (phase, primary, standby) = (record.phase(), record.primary(), record.standby());
+    tracing::info!(volumes = ?record.volumes, ?phase, ?primary, ?standby, failure = ?record.failure, "the replication of a volume changed");
+}

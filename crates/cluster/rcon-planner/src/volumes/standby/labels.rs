@@ -1,0 +1,139 @@
+//! Standbys that a service asks for with the labels of its mounts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_proto::{
+    replication::{MAX_IMAGE_VOLUMES, STANDBY_LABEL},
+    v1::{self, ReplicationPhase},
+};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind, NodeId, ServiceId};
+
+use super::{Standbys, choice::is_capable};
+use crate::{
+    constraint,
+    volumes::{commands::is_unavailable, mounts},
+};
+
+/// Returns whether a service asks for a standby.
+///
+/// # Errors
+/// When a label is wrong, or the service could not run from that standby.
+pub fn validate(spec: &v1::ServiceSpec) -> Result<bool, Failure> {
+    let refuse = |volume: &v1::VolumeMount, why: &str| {
+        Failure::new(FailureKind::InvalidArgument, format!("volume `{}`: {why}", volume.name.escape_debug())).field("--mount")
+    };
+    let mut replicated = BTreeSet::new();
+    for mount in spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts) {
+        let Some(v1::mount::Source::Volume(volume)) = &mount.source else { continue };
+        if volume.replication().map_err(|why| refuse(volume, &why))?.is_none() {
+            continue;
+        }
+        replicated.insert(&volume.name);
+        let varies = volume.name.contains("{{") && [".Node", ".Task.ID", ".Task.Name"].iter().any(|field| volume.name.contains(field));
+        if spec.mode().is_global() {
+            return Err(refuse(volume, "a global service has a volume on each node, which cannot have a standby"));
+        } else if volume.is_external() {
+            return Err(refuse(volume, "a volume with a driver or driver options cannot have a standby"));
+        } else if volume.name.is_empty() || varies {
+            return Err(refuse(volume, "a volume with a standby needs a name that is the same for every task and node"));
+        } else if replicated.len() > MAX_IMAGE_VOLUMES {
+            return Err(refuse(volume, &format!("a service has at most {MAX_IMAGE_VOLUMES} volumes with a standby")));
+        }
+    }
+    let written = spec.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(|(mount, volume)| !mount.read_only && !volume.is_shared());
+    let (with, without): (Vec<_>, Vec<_>) = written.map(|(_, volume)| volume).partition(|volume| replicated.contains(&volume.name));
+    match with.first().zip(without.first()) {
+        Some((with, without)) => {
+            let why = format!("it has no standby, so it would not match `{}` after a promotion", with.name.escape_debug());
+            Err(refuse(without, &why).hint(format!("give it a standby too ({STANDBY_LABEL}=1), or mount it read-only")))
+        }
+        None => Ok(!replicated.is_empty()),
+    }
+}
+
+/// Says where labels, or their removal, will not have the effect that they suggest.
+pub(in crate::volumes) fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Vec<String> {
+    let (wanted, earlier) = (labelled(spec.task.as_ref()), labelled(before.and_then(|before| before.task.as_ref())));
+    let suitable = || state.nodes().filter(|(_, node)| is_capable(node) && constraint::satisfied(spec.task.as_ref(), node)).count();
+    let alone = wanted.first().filter(|_| suitable() < 2).map(|name| {
+        let (name, service) = (name.escape_debug(), &spec.name);
+        format!("volume `{name}` has no standby until two nodes support btrfs and satisfy the constraints of service `{service}`")
+    });
+    let kept = earlier.difference(&wanted).map(|name| name.escape_debug());
+    kept.map(|name| format!("volume `{name}` keeps its standby until `rconctl volume replicate --off {name}`")).chain(alone).collect()
+}
+
+/// The sources of the mounts that ask for a standby.
+fn labelled(task: Option<&v1::TaskSpec>) -> BTreeSet<&str> {
+    let volumes = task.into_iter().flat_map(v1::TaskSpec::named_volumes).map(|(_, volume)| volume);
+    volumes.filter(|volume| matches!(volume.replication(), Ok(Some(_)))).map(|volume| volume.name.as_str()).collect()
+}
+
+/// Whether a node can hold the images that a template asks for.
+pub(crate) fn supports(template: &v1::Template, node: &v1::Node) -> bool {
+    is_capable(node) || !wants_standby(template)
+}
+
+fn wants_standby(template: &v1::Template) -> bool {
+    !labelled(template.task.as_ref()).is_empty()
+}
+
+/// The settings of an image with these volumes.
+fn combined(volumes: impl Iterator<Item = v1::ReplicationSettings>) -> Option<v1::ReplicationSettings> {
+    volumes.reduce(|sum, next| v1::ReplicationSettings {
+        size_bytes: sum.size_bytes.saturating_add(next.size_bytes),
+        interval_ms: sum.interval_ms.min(next.interval_ms),
+    })
+}
+
+impl Standbys<'_> {
+    /// A record that the labels of the assigned tasks call for. Where they disagree, the larger size and the shorter interval count.
+    pub(super) fn follow_labels(self) -> Option<v1::Replication> {
+        let state = self.state;
+        let templates = state.templates().filter(|template| wants_standby(template));
+        let services: BTreeSet<ServiceId> = templates.filter_map(|template| ServiceId::from_slice(&template.service_id).ok()).collect();
+        let mut wanted: BTreeMap<(NodeId, String), v1::ReplicationSettings> = BTreeMap::new();
+        let mut groups: Vec<(NodeId, Vec<String>)> = Vec::new();
+        for (_, task) in services.into_iter().flat_map(|service| state.tasks_of_service(service)) {
+            let Some(node) = task.node().filter(|_| task.is_active() && !task.is_meant_to_stop()) else { continue };
+            let mut names = Vec::new();
+            for volume in mounts::of_task(state, task) {
+                let Some(asked) = volume.standby else { continue };
+                let known = wanted.entry((node, volume.name.clone())).or_insert(asked);
+                (known.size_bytes, known.interval_ms) = (known.size_bytes.max(asked.size_bytes), known.interval_ms.min(asked.interval_ms));
+                names.push(volume.name);
+            }
+            groups.push((node, names));
+        }
+        groups.into_iter().find_map(|(node, names)| {
+            let existing = names.iter().find_map(|name| state.replication_of(name, node));
+            let is_new = |name: &String| {
+                state.replication_of(name, node).is_none()
+                    && state.volume_copy(name, node).is_some_and(|copy| copy.is_mountable() && !is_unavailable(state, copy))
+            };
+            let mut volumes: Vec<String> = names.into_iter().filter(is_new).collect();
+            volumes.extend(existing.into_iter().flat_map(|record| record.volumes.clone()));
+            volumes.sort();
+            let settings = combined(volumes.iter().filter_map(|name| wanted.get(&(node, name.clone())).copied()))?;
+            match existing {
+                // The node may have them in an image that the cluster has lost the record of.
+                None if state.epoch() > 1 && !self.reports.contains_key(&node) => None,
+                None => Some(self.new_record(node, volumes, settings)),
+                Some(record) if record.phase() != ReplicationPhase::Active || state.is_replication_unconfirmed(record) => None,
+                Some(record) if record.volumes != volumes => {
+                    Some(v1::Replication { volumes, settings: Some(settings), ..self.enter(record, ReplicationPhase::Converting) })
+                }
+                Some(record) => (record.settings != Some(settings)).then(|| v1::Replication { settings: Some(settings), ..record.clone() }),
+            }
+        })
+    }
+
+    /// A service whose labels ask for this standby.
+    pub(super) fn labelling_service(self, record: &v1::Replication) -> Option<String> {
+        self.claims(record).find_map(|claim| {
+            let volumes = mounts::of_slot(self.state, mounts::current_template(self.state, &claim.service)?, claim.slot, claim.node());
+            volumes.iter().any(|volume| volume.name == claim.name && volume.standby.is_some()).then(|| claim.service.clone())
+        })
+    }
+}

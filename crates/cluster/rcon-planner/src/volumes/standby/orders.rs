@@ -1,0 +1,59 @@
+//! What each node is to do with its images.
+
+use rcon_proto::v1::{self, ReplicaAction, ReplicationPhase};
+use rcon_types::NodeId;
+
+use super::{
+    Standbys,
+    slots::{awaits_image, users},
+};
+
+impl Standbys<'_> {
+    /// The orders of a node, by image.
+    #[must_use]
+    pub fn orders(self, node: NodeId) -> Vec<v1::ReplicaOrder> {
+        let order =
+            |record: &v1::Replication| v1::ReplicaOrder { action: self.action(record, node).into(), replication: Some(record.clone()) };
+        self.state.replications().filter(|record| record.nodes().any(|other| other == node)).map(order).collect()
+    }
+
+    fn action(self, record: &v1::Replication, node: NodeId) -> ReplicaAction {
+        let tasks = || users(self.state, record);
+        let is_disposable = self.image(record.id, Some(node)).is_none_or(|image| image.live_volumes.is_empty());
+        match record.phase() {
+            ReplicationPhase::Ended if is_disposable => ReplicaAction::Discard,
+            ReplicationPhase::Ended | ReplicationPhase::InDoubt => ReplicaAction::Wait,
+            _ if record.primary().is_none() || self.state.is_replication_unconfirmed(record) => ReplicaAction::Wait,
+            // A volume that has lost its files must not replace the standby's.
+            _ if record.standby() == Some(node) && self.copies(record).iter().any(|copy| self.state.is_copy_missing(copy)) => {
+                ReplicaAction::Wait
+            }
+            _ if record.standby() == Some(node) => ReplicaAction::Receive,
+            _ if record.primary() != Some(node) && is_disposable && self.has_two_copies(record) => ReplicaAction::Discard,
+            _ if record.primary() != Some(node) => ReplicaAction::Wait,
+            ReplicationPhase::Promoting => ReplicaAction::Promote,
+            ReplicationPhase::Converting if tasks().all(|task| awaits_image(task, record)) => ReplicaAction::Convert,
+            ReplicationPhase::Converting => ReplicaAction::Wait,
+            ReplicationPhase::HandingOver if tasks().next().is_none() => ReplicaAction::HandOver,
+            ReplicationPhase::Reverting if tasks().next().is_none() => ReplicaAction::Revert,
+            ReplicationPhase::Active | ReplicationPhase::HandingOver | ReplicationPhase::Reverting => ReplicaAction::Serve,
+        }
+    }
+
+    /// Until then, a former standby may have the only other copy.
+    fn has_two_copies(self, record: &v1::Replication) -> bool {
+        record.phase() == ReplicationPhase::Active
+            && self.is_ready(record.primary())
+            && !self.lacks_copy(record)
+            && self.is_caught_up(record)
+    }
+
+    /// Whether the standby is up, and has a snapshot from about the time of the current step or later.
+    pub(super) fn is_caught_up(self, record: &v1::Replication) -> bool {
+        let primary = self.image(record.id, record.primary()).and_then(|image| image.newest.as_ref());
+        let is_recent = |point: &v1::ReplicaSnapshot| {
+            point.taken_ms >= record.step_ms || primary.is_some_and(|newest| newest.position() <= point.position())
+        };
+        self.is_ready(record.standby()) && self.recovery_point(record).is_some_and(is_recent)
+    }
+}

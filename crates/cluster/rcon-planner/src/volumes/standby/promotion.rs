@@ -1,0 +1,184 @@
+//! Makes a standby the primary: `volume promote`, `volume move`, and the write that moves the claims.
+
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, ReplicationPhase},
+};
+use rcon_types::{Failure, NodeId};
+
+use super::{Standbys, Started, first_volume, host, refusal, slots::users, store, with_nodes};
+use crate::volumes::{
+    Decision,
+    commands::{self, check_ready, obsolete},
+    moves::{arrivals, companions, describe, mounting_template},
+};
+
+const ACCEPT_LOSS: &str = "add --accept-loss to promote it anyway";
+
+impl Standbys<'_> {
+    /// Begins a promotion. A primary that is up stops its tasks and sends its last writes first.
+    ///
+    /// # Errors
+    /// When the node has no snapshot, or the operator has not confirmed what the promotion relies on.
+    pub fn promote(self, request: &v1::PromoteVolumeRequest) -> Result<Decision<Started>, Failure> {
+        let name = &request.volume;
+        check_ready(self.state, name)?;
+        let named = self.named_node(&request.node)?;
+        let old = self.record_to_promote(request, named)?;
+        let none = || refusal(format!("volume `{name}` has no standby"), "`rconctl volume ls --cluster` shows its copies");
+        let node = named.or(old.standby()).ok_or_else(none)?;
+        let is_recorded = self.state.replication(old.id) == Some(&old);
+        if is_recorded && self.state.is_replication_unconfirmed(&old) {
+            return Err(self.busy(&old));
+        }
+        if old.primary() == Some(node) && is_recorded {
+            // The command is repeated, or cancels a hand-over.
+            let cancelled = (old.phase() == ReplicationPhase::HandingOver).then(|| store(self.enter(&old, ReplicationPhase::Active)));
+            return Ok(Decision { edit: cancelled.unwrap_or_default(), answer: self.started(&old, node) });
+        }
+        let record = with_nodes(old.clone(), old.primary(), Some(node));
+        let mut answer = self.started(&record, node);
+        let (source, target) = (host(self.state, &old, old.primary()), host(self.state, &old, Some(node)));
+        let unfit = |why| refusal(format!("node {target} cannot take volume `{name}`: {why}"), "change that, or choose another node");
+        let is_up = self.is_ready(old.primary());
+        let is_available = is_up && !self.lacks_copy(&old);
+        let can_hand_over = is_recorded && is_available && matches!(old.phase(), ReplicationPhase::Active | ReplicationPhase::HandingOver);
+        if request.is_move && !can_hand_over {
+            let hint = format!("bring it back, or use the standby with `rconctl volume promote {name}`");
+            return Err(if is_available {
+                self.busy(&old)
+            } else {
+                refusal(format!("volume `{name}` is not available on node {source}"), hint)
+            });
+        }
+        if can_hand_over {
+            self.check_destination(&record, node).map_err(unfit)?;
+        } else {
+            self.check_capacity(&record, node).and_then(|()| self.check_names(&record, node)).map_err(unfit)?;
+        }
+        if request.is_move && (record != old || self.recovery_point(&record).is_none()) {
+            let edit = if record == old { Default::default() } else { store(self.enter(&record, ReplicationPhase::Active)) };
+            return Ok(Decision { edit, answer: Started { awaits_snapshot: true, ..answer } });
+        }
+        let snapshot =
+            self.image(old.id, Some(node)).and_then(|image| image.newest.as_ref()).filter(|newest| newest.volumes.contains(name));
+        let hint = "`rconctl volume ls --cluster` shows the standbys and their recovery points";
+        let snapshot = snapshot.ok_or_else(|| refusal(format!("node {target} has reported no snapshot of volume `{name}`"), hint))?;
+        answer.change.replication = Some(self.view_at(&record, Some(snapshot)));
+        if snapshot.incomplete && !request.accept_loss {
+            let hint = format!("remove them, or leave their files behind with `rconctl volume promote --accept-loss {name} {target}`");
+            return Err(refusal(format!("volume `{name}` has nested btrfs subvolumes, which its standby lacks"), hint));
+        }
+        if can_hand_over {
+            answer.change.loses_writes = request.accept_loss;
+            let handing_over = v1::Replication { accepts_loss: request.accept_loss, ..self.enter(&record, ReplicationPhase::HandingOver) };
+            return Ok(Decision { edit: store(handing_over), answer });
+        }
+        // Where history was lost, the last primary may be any host that does not answer.
+        answer.change.needs_confirmation = !is_up || !is_recorded || old.phase() == ReplicationPhase::InDoubt;
+        answer.change.loses_writes = true;
+        self.check_forced(request, &record, answer.change.needs_confirmation)?;
+        Ok(Decision { edit: self.switch(&old, node, snapshot, None), answer })
+    }
+
+    /// For a promotion without the primary's last snapshot.
+    fn check_forced(self, request: &v1::PromoteVolumeRequest, record: &v1::Replication, needs_confirmation: bool) -> Result<(), Failure> {
+        let (name, source) = (&request.volume, host(self.state, record, record.primary()));
+        if self.is_ready(record.primary()) && users(self.state, record).next().is_some() {
+            return Err(refusal(format!("a task still uses volume `{name}` on node {source}"), "scale its service to 0 first"));
+        }
+        let point = self.recovery_point(record).map(v1::ReplicaSnapshot::position);
+        let is_later = |(node, image): (NodeId, &v1::ReplicaStatus)| {
+            let is_candidate = self.is_ready(Some(node)) && Some(node) != record.primary() && image.term >= record.term;
+            is_candidate && image.newest.as_ref().map(v1::ReplicaSnapshot::position) > point
+        };
+        if !request.accept_loss && (point.is_none() || self.images(record.id).any(is_later)) {
+            return Err(refusal(format!("that snapshot of volume `{name}` was superseded by a copy on another node"), ACCEPT_LOSS));
+        }
+        if !request.accept_loss && !needs_confirmation {
+            return Err(refusal(format!("node {source} cannot send the last writes to volume `{name}` now"), ACCEPT_LOSS));
+        }
+        if needs_confirmation && !request.host_is_off && !request.dry_run {
+            let message = format!("the primary of volume `{name}` does not answer, and may still be writing to it");
+            return Err(refusal(message, "make sure that its host is off, then add --host-is-off"));
+        }
+        Ok(())
+    }
+
+    /// The record, with the node of the slots' copy as its primary. After a restore, only the named node's image may tell of it.
+    fn record_to_promote(self, request: &v1::PromoteVolumeRequest, named: Option<NodeId>) -> Result<v1::Replication, Failure> {
+        let name = &request.volume;
+        let mut found = self.records(name, &request.from_node)?;
+        if found.len() > 1 && found.iter().any(|record| record.nodes().any(|node| Some(node) == named)) {
+            found.retain(|record| record.nodes().any(|node| Some(node) == named));
+        }
+        let record = match self.only_record(name, found)? {
+            Some(record) => Some(record.clone()),
+            None => {
+                self.unrecorded().into_iter().find(|record| record.volumes.contains(name) && (named.is_none() || record.standby() == named))
+            }
+        };
+        let hint = format!("give it one with `rconctl volume replicate --size SIZE {name}`");
+        let record = record.ok_or_else(|| refusal(format!("volume `{name}` has no standby"), hint))?;
+        if record.primary().is_some() || commands::current_copies(self.state, name).next().is_none() {
+            return Ok(record);
+        }
+        let standby = record.standby();
+        Ok(with_nodes(record, self.copy(name, &request.from_node)?.node(), standby))
+    }
+
+    /// Why the slots could not run on a node after a hand-over.
+    pub(super) fn check_destination(self, record: &v1::Replication, node: NodeId) -> Result<(), String> {
+        self.check_standby(record, node)?;
+        arrivals(self.state, &self.copies(record), node).into_iter().find_map(|(_, why)| why).map_or(Ok(()), Err)
+    }
+
+    /// The slots that will run on a node, and why others will not.
+    pub(super) fn started(self, record: &v1::Replication, node: NodeId) -> Started {
+        let copies = self.copies(record);
+        let v1::VolumeMove { mut slots, mut warnings, .. } = describe(self.state, &copies, node);
+        let source = copies.first().copied().zip(record.primary().filter(|primary| *primary != node));
+        let others = source.into_iter().flat_map(|(copy, primary)| companions(self.state, copy, primary));
+        for claim in
+            others.filter(|copy| !record.volumes.contains(&copy.name)).flat_map(|copy| self.state.claims_on(&copy.name, copy.node()))
+        {
+            let (slot, name, target) = (claim.slot_name(), &claim.name, host(self.state, record, Some(node)));
+            if mounting_template(self.state, claim).is_some() && self.claims(record).any(|own| own.slot_name() == slot) {
+                slots.retain(|other| *other != slot);
+                warnings.push(format!(
+                    "slot {slot} also needs volume `{name}`, which does not go with `{}`: run `rconctl volume move {name} {target}`",
+                    first_volume(record)
+                ));
+            }
+        }
+        let replication = Some(self.view(record));
+        let change = v1::ReplicationChange { replication, slots, warnings, node_id: id_bytes(node), ..Default::default() };
+        Started { id: record.id, primary: Some(node), awaits_snapshot: false, change }
+    }
+
+    /// Begins a term on a node, and binds the slots to the volumes that it will make of a snapshot. The old copies become obsolete.
+    pub(super) fn switch(
+        self,
+        old: &v1::Replication,
+        node: NodeId,
+        snapshot: &v1::ReplicaSnapshot,
+        standby: Option<NodeId>,
+    ) -> v1::EditVolumes {
+        let state = self.state;
+        let mut record = with_nodes(self.enter(old, ReplicationPhase::Promoting), Some(node), standby);
+        (record.term, record.promoted) = (self.next_term(old), Some(snapshot.clone()));
+        record.volumes.retain(|name| snapshot.volumes.contains(name));
+        let (copies, mut edit) = (self.copies(old), v1::EditVolumes::default());
+        for name in &record.volumes {
+            let replaced = copies.iter().copied().find(|copy| copy.name == *name);
+            let v1::VolumeCopy { creator, reset, may_be_empty, .. } = replaced.cloned().unwrap_or_default();
+            // A snapshot may be older than the first files, but one of a volume that has lost them must not pass for a new volume.
+            let had_files = replaced.is_some_and(|copy| copy.had_files && (standby.is_some() || state.is_copy_missing(copy)));
+            edit.copies.extend(replaced.map(|copy| obsolete(state, copy)));
+            edit.copies.push(v1::VolumeCopy { creator, reset, may_be_empty, had_files, used: true, ..commands::record(state, name, node) });
+            let claims = state.claims_on(name, replaced.and_then(v1::VolumeCopy::node));
+            edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() }));
+        }
+        v1::EditVolumes { replications: vec![record], ..edit }
+    }
+}

@@ -1,0 +1,142 @@
+//! The leader's next write: it ends the phases that nodes have answered, chooses standbys, and hands over from drained nodes.
+
+use rcon_proto::v1::{self, Availability, ReplicaAction, ReplicationPhase};
+use rcon_types::NodeId;
+
+use super::{GRACE_MS, Standbys, detached, host, slots::users, store, with_nodes};
+
+impl Standbys<'_> {
+    /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`]. `None` while there is nothing to do.
+    #[must_use]
+    pub fn next_edit(self) -> Option<v1::EditVolumes> {
+        if !self.state.has_copy_ids() {
+            return None;
+        }
+        let advance = |record| self.advance(record).or_else(|| self.forget_former_nodes(record));
+        self.follow_copies().map(store).or_else(|| self.state.replications().find_map(advance)).or_else(|| self.follow_labels().map(store))
+    }
+
+    fn advance(self, record: &v1::Replication) -> Option<v1::EditVolumes> {
+        let primary = record.primary()?;
+        let has_lost_copy =
+            self.state.node(primary).is_none() || record.volumes.iter().any(|name| self.state.volume_copy(name, primary).is_some());
+        if self.copies(record).is_empty() && has_lost_copy {
+            return Some(store(detached(record)));
+        }
+        match record.phase() {
+            _ if self.state.is_replication_unconfirmed(record) => self.confirm(record),
+            ReplicationPhase::InDoubt => self.resolve_doubt(record).map(store),
+            _ if self.has_later_term(record) => Some(store(self.enter(record, ReplicationPhase::InDoubt))),
+            ReplicationPhase::Active => self.without_removed_volumes(record, primary).or_else(|| self.maintain(record, primary)).map(store),
+            ReplicationPhase::Converting => self.after_conversion(record).map(store),
+            ReplicationPhase::HandingOver => self.after_hand_over(record),
+            ReplicationPhase::Promoting => {
+                let is_reported = record.volumes.iter().all(|name| self.state.reported_volume(name, primary).is_some());
+                (self.answer(record, ReplicaAction::Promote)?.done && is_reported)
+                    .then(|| store(self.enter(record, ReplicationPhase::Active)))
+            }
+            ReplicationPhase::Reverting => match self.answer(record, ReplicaAction::Revert)? {
+                image if image.done => Some(store(self.ended(record))),
+                image => (!image.error.is_empty() && !image.live_volumes.is_empty()).then(|| store(self.abandon(record, &image.error))),
+            },
+            ReplicationPhase::Ended => None,
+        }
+    }
+
+    /// Lets the slots run on the primary again.
+    fn abandon(self, record: &v1::Replication, why: &str) -> v1::Replication {
+        v1::Replication { failure: why.to_owned(), ..self.enter(record, ReplicationPhase::Active) }
+    }
+
+    /// A conversion that fails is given up once the tasks that waited for it have failed with its error.
+    fn after_conversion(self, record: &v1::Replication) -> Option<v1::Replication> {
+        let image = self.answer(record, ReplicaAction::Convert)?;
+        if image.done {
+            let active = self.enter(record, ReplicationPhase::Active);
+            let standby = self.choose_standby(&active);
+            return Some(with_nodes(active, record.primary(), standby));
+        }
+        if image.error.is_empty() || users(self.state, record).next().is_some() {
+            return None;
+        }
+        let mut kept = self.abandon(record, &image.error);
+        kept.volumes.retain(|name| image.live_volumes.contains(name));
+        Some(match (kept.volumes.is_empty(), self.recovery_point(record)) {
+            (false, _) => kept,
+            (true, Some(_)) => detached(record),
+            (true, None) => v1::Replication { failure: kept.failure, ..self.ended(record) },
+        })
+    }
+
+    fn after_hand_over(self, record: &v1::Replication) -> Option<v1::EditVolumes> {
+        let abandon = |why: &str| Some(store(self.abandon(record, why)));
+        if let Some(node) = [record.primary(), record.standby()].into_iter().find(|node| !self.is_ready(*node)) {
+            return abandon(&format!("node {} is down", host(self.state, record, node)));
+        }
+        let (image, standby) = (self.answer(record, ReplicaAction::HandOver)?, record.standby()?);
+        if users(self.state, record).next().is_some() || (!image.done && image.error.is_empty()) {
+            return None;
+        }
+        if let Err(why) = self.check_names(record, standby) {
+            return abandon(&format!("node {}: {why}", host(self.state, record, Some(standby))));
+        }
+        match (image.newest.as_ref().filter(|last| image.done && image.sealed && !last.incomplete), self.recovery_point(record)) {
+            (Some(last), _) => Some(self.switch(record, standby, last, record.primary())),
+            (None, Some(point)) if record.accepts_loss => Some(self.switch(record, standby, point, None)),
+            (None, _) if image.done => abandon("its last snapshot is incomplete"),
+            (None, _) => abandon(&image.error),
+        }
+    }
+
+    /// Volumes that were removed after their services leave the record, and the standby goes with the last one. If the whole image has
+    /// disappeared instead, the standby stays.
+    fn without_removed_volumes(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {
+        let image = self.answer(record, ReplicaAction::Serve)?;
+        let mut kept = record.clone();
+        kept.volumes.retain(|name| image.live_volumes.contains(name) || self.state.volume_copy(name, primary).is_some());
+        match kept.volumes.len() {
+            0 if image.term == record.term => Some(self.ended(record)),
+            0 => Some(detached(record)),
+            count => (count < record.volumes.len()).then_some(kept),
+        }
+    }
+
+    fn maintain(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {
+        // A primary that cannot send gains nothing from another standby.
+        self.image(record.id, Some(primary))
+            .filter(|image| self.is_ready(Some(primary)) && !self.lacks_copy(record) && !image.live_volumes.is_empty())?;
+        if self.copies(record).is_empty() {
+            // The task for which the image was made has never started. Its space is freed.
+            let is_unused = |name: &String| self.state.reported_volume(name, primary).is_some_and(|volume| !volume.has_data());
+            let is_due = self.has_lasted(record, GRACE_MS) && record.volumes.iter().all(is_unused);
+            return is_due.then(|| self.enter(record, ReplicationPhase::Reverting));
+        }
+        let standby = self.choose_standby(record);
+        if standby != record.standby() {
+            return Some(with_nodes(self.abandon(record, &record.failure), Some(primary), standby));
+        }
+        let must_leave = self.state.node(primary)?.availability() == Availability::Drain
+            && (record.failure.is_empty() || self.has_lasted(record, GRACE_MS))
+            && self.recovery_point(record).is_some_and(|point| !point.incomplete)
+            && self.check_destination(record, standby?).is_ok();
+        must_leave.then(|| self.enter(record, ReplicationPhase::HandingOver))
+    }
+
+    /// Forgets the nodes that have deleted their images, and a record that has none left. A node may still be acting on its last order
+    /// for a while.
+    fn forget_former_nodes(self, record: &v1::Replication) -> Option<v1::EditVolumes> {
+        if !self.has_lasted(record, GRACE_MS) {
+            return None;
+        }
+        let may_have_it = |node: NodeId| {
+            self.state.node(node).is_some() && (!self.reports.contains_key(&node) || self.image(record.id, Some(node)).is_some())
+        };
+        if record.primary().is_none() && !record.nodes().any(may_have_it) {
+            return Some(v1::EditVolumes { removed_replications: vec![record.id], ..Default::default() });
+        }
+        let former_ids: Vec<_> = record.former_ids.iter().filter(|id| NodeId::from_slice(id).is_ok_and(may_have_it)).cloned().collect();
+        // The order of the nodes that were tried matters until one of them works.
+        let is_settled = record.primary().is_none() || self.recovery_point(record).is_some();
+        (is_settled && former_ids != record.former_ids).then(|| store(v1::Replication { former_ids, ..record.clone() }))
+    }
+}

@@ -1,0 +1,164 @@
+//! Standbys as users see them: recovery points, and what is wrong.
+
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, Availability, ReplicationPhase},
+};
+
+use super::{GRACE_MS, Standbys, first_volume, host, slots, with_nodes};
+use crate::volumes::recorded_copies;
+
+/// The most nodes of which a message says why they cannot be the standby.
+const EXPLAINED_NODES: usize = 3;
+/// How long the first snapshot, which has all files, may take without being a problem.
+const FIRST_COPY_MS: u64 = 3_600_000;
+
+impl Standbys<'_> {
+    /// The replications that have a primary.
+    #[must_use]
+    pub fn views(self) -> Vec<v1::ReplicationView> {
+        self.state.replications().filter(|record| !self.copies(record).is_empty()).map(|record| self.view(record)).collect()
+    }
+
+    /// [`recorded_copies`] with their replications, and an entry for each standby.
+    #[must_use]
+    pub fn list(self, name: &str) -> Vec<v1::VolumeView> {
+        let mut rows = recorded_copies(self.state, name);
+        let recorded = self.state.replications().filter(|record| record.phase() != ReplicationPhase::Ended);
+        for record in recorded.chain(&self.unrecorded()) {
+            for row in
+                rows.iter_mut().filter(|row| row.node_id == record.primary_id && !row.is_standby && record.volumes.contains(&row.name))
+            {
+                row.replication = Some(self.view(record));
+            }
+            let others = self.images(record.id).filter(|(node, image)| {
+                image.newest.is_some() && image.live_volumes.is_empty() && ![record.primary(), record.standby()].contains(&Some(*node))
+            });
+            let others = others.map(|(node, _)| node).filter(|_| self.state.replication(record.id).is_some());
+            for node in record.standby().into_iter().chain(others) {
+                let view = self.view(&with_nodes(record.clone(), record.primary(), Some(node)));
+                let is_current = record.primary().is_some() && record.standby() == Some(node);
+                if !is_current && view.lag_ms.is_none() {
+                    continue;
+                }
+                let lag = view.lag_ms.map_or_else(|| "no snapshot yet".to_owned(), |lag_ms| format!("{} behind", age(lag_ms)));
+                let mut words = vec![if is_current { "standby" } else { "former standby" }, lag.as_str()];
+                words.extend(view.incomplete.then_some("incomplete"));
+                words.extend((!self.is_ready(Some(node))).then_some("node down"));
+                rows.extend(record.volumes.iter().filter(|volume| name.is_empty() || *volume == name).map(|volume| v1::VolumeView {
+                    name: volume.clone(),
+                    driver: "local".to_owned(),
+                    node: view.standby.clone(),
+                    node_id: id_bytes(node),
+                    condition: words.join(", "),
+                    replication: Some(view.clone()),
+                    is_standby: true,
+                    ..Default::default()
+                }));
+            }
+        }
+        rows
+    }
+
+    /// Records for the standbys that only their nodes know of, as after a restore.
+    pub(super) fn unrecorded(self) -> Vec<v1::Replication> {
+        let images = self.reports.iter().flat_map(|(node, images)| images.iter().map(move |image| (*node, image)));
+        let unknown = images.filter(|(_, image)| image.live_volumes.is_empty() && self.state.replication(image.id).is_none());
+        unknown
+            .filter_map(|(node, image)| {
+                let (volumes, standby_id) = (image.newest.as_ref()?.volumes.clone(), id_bytes(node));
+                Some(v1::Replication {
+                    id: image.id,
+                    volumes,
+                    settings: image.settings,
+                    term: image.term,
+                    standby_id,
+                    ..Default::default()
+                })
+            })
+            .collect()
+    }
+
+    pub(super) fn view(self, record: &v1::Replication) -> v1::ReplicationView {
+        self.view_at(record, self.recovery_point(record))
+    }
+
+    pub(super) fn view_at(self, record: &v1::Replication, point: Option<&v1::ReplicaSnapshot>) -> v1::ReplicationView {
+        let (problem, remedy) = self.problem(record, point).unwrap_or_default();
+        let (size_bytes, used_bytes) = self.image(record.id, record.primary()).map_or((0, 0), |image| (image.size_bytes, image.used_bytes));
+        v1::ReplicationView {
+            volumes: record.volumes.clone(),
+            settings: record.settings,
+            phase: record.phase,
+            primary: host(self.state, record, record.primary()),
+            standby: host(self.state, record, record.standby()),
+            recovery_point_ms: point.map(|point| point.taken_ms),
+            lag_ms: point.map(|point| self.now_ms.saturating_sub(point.taken_ms)),
+            incomplete: point.is_some_and(|point| point.incomplete),
+            problem,
+            remedy,
+            size_bytes,
+            used_bytes,
+        }
+    }
+
+    fn problem(self, record: &v1::Replication, point: Option<&v1::ReplicaSnapshot>) -> Option<(String, String)> {
+        let (state, name, primary) = (self.state, first_volume(record), record.primary()?);
+        let (source, standby) = (host(state, record, Some(primary)), host(state, record, record.standby()));
+        let another = format!("choose another standby with `rconctl volume replicate --standby NODE {name}`");
+        let is_active = record.phase() == ReplicationPhase::Active;
+        let lag_ms = self.now_ms.saturating_sub(point.map_or(record.step_ms, |point| point.taken_ms));
+        let allowed_ms = record.settings.unwrap_or_default().interval_ms.saturating_mul(3).max(GRACE_MS);
+        let is_late = lag_ms > point.map_or(FIRST_COPY_MS, |_| allowed_ms);
+        let has_no_image = is_active && self.image(record.id, Some(primary)).is_some_and(|image| image.live_volumes.is_empty());
+        Some(if record.phase() == ReplicationPhase::InDoubt {
+            (format!("volume `{name}` {}", slots::IN_DOUBT), slots::doubt_remedy(state, record))
+        } else if self.lacks_copy(record) {
+            let advice = slots::promotion_advice(state, name, primary).map(|advice| format!(", or {advice}")).unwrap_or_default();
+            (format!("volume `{name}` is not available on node {source}"), format!("bring it back{advice}"))
+        } else if state.is_replication_unconfirmed(record) {
+            (format!("volume `{name}` {}", slots::UNCONFIRMED), slots::unconfirmed_remedy(state, record))
+        } else if has_no_image {
+            let remedy = format!(
+                "use the standby with `rconctl volume promote --accept-loss {name}`, or delete it with \
+                 `rconctl volume replicate --off --force {name}`"
+            );
+            (format!("volume `{name}` on node {source} is not the one that its standby follows"), remedy)
+        } else if is_active && record.standby().is_none() {
+            (format!("volume `{name}` has no standby"), self.why_no_standby(record))
+        } else if is_active && !self.is_ready(record.standby()) {
+            (format!("the standby of volume `{name}` is on node {standby}, which is down"), format!("start that node, or {another}"))
+        } else if let Some(error) = self.error(record) {
+            (format!("the replication of volume `{name}` fails on {error}"), format!("remove the cause, or {another}"))
+        } else if point.is_some_and(|point| point.incomplete) {
+            let remedy = "replace the btrfs subvolumes inside the volume with directories".to_owned();
+            (format!("the standby of volume `{name}` is incomplete: snapshots omit nested subvolumes"), remedy)
+        } else if is_active && is_late {
+            let lag = point.map_or_else(|| "has no snapshot yet".to_owned(), |_| format!("is {} behind", age(lag_ms)));
+            (format!("the standby of volume `{name}` {lag}"), format!("check the link from {source} to {standby}, or {another}"))
+        } else if !record.failure.is_empty() && state.node(primary)?.availability() == Availability::Drain {
+            (
+                format!("volume `{name}` cannot leave the drained node {source}: {}", record.failure),
+                format!("remove the cause, or {another}"),
+            )
+        } else {
+            return None;
+        })
+    }
+
+    pub(super) fn why_no_standby(self, record: &v1::Replication) -> String {
+        let others = self.state.nodes().map(|(id, _)| id).filter(|id| record.primary() != Some(*id));
+        let reasons =
+            others.filter_map(|id| Some(format!("{}: {}", host(self.state, record, Some(id)), self.check_standby(record, id).err()?)));
+        let reasons: Vec<String> = reasons.take(EXPLAINED_NODES).collect();
+        if reasons.is_empty() { "add a node".to_owned() } else { format!("add a node, or make one eligible ({})", reasons.join("; ")) }
+    }
+}
+
+fn age(duration_ms: u64) -> String {
+    match duration_ms / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
+}
