@@ -16,6 +16,7 @@ mod operator;
 mod random;
 mod regressions;
 mod restores;
+mod standby;
 mod worker;
 mod workloads;
 mod world;
@@ -40,15 +41,18 @@ fn first_violation(scenario: Scenario, bug: Bug) -> Option<Violation> {
     (0..40).find_map(|seed| episode(seed, scenario, Some(bug)).err())
 }
 
-#[test]
-fn the_invariants_hold_under_random_commands_and_faults() {
-    let steps = if std::env::var_os("RCON_TEST_LONG").is_some() { 1_000_000 } else { 8_000 };
-    let seeds = std::env::var("RCON_SEED").map_or(0..steps / STEPS_PER_EPISODE, |text| match text.split_once("..") {
+fn seeds(long_steps: u64) -> std::ops::Range<u64> {
+    let steps = if std::env::var_os("RCON_TEST_LONG").is_some() { long_steps } else { 8_000 };
+    std::env::var("RCON_SEED").map_or(0..steps / STEPS_PER_EPISODE, |text| match text.split_once("..") {
         Some((first, end)) => first.parse().unwrap()..end.parse().unwrap(),
         None => text.parse().map(|seed| seed..seed + 1).unwrap(),
-    });
+    })
+}
+
+#[test]
+fn the_invariants_hold_under_random_commands_and_faults() {
     let (mut steps, mut failures) = (0, Vec::new());
-    for seed in seeds {
+    for seed in seeds(1_000_000) {
         // Shown only after a failure, also if that is a panic in the harness.
         println!("RCON_SEED={seed}");
         match episode(seed, Scenario::of_seed(seed), None) {

@@ -57,6 +57,8 @@ pub struct Host {
     /// Whether its messages reach the managers, and theirs reach it.
     pub sends: bool,
     pub hears: bool,
+    /// Whether tasks may start with volumes that have a standby.
+    pub serves_image: bool,
     pub last_heartbeat_ms: u64,
     pub volumes: BTreeMap<String, Volume>,
     pub workers: BTreeMap<TaskId, Worker>,
@@ -117,6 +119,7 @@ impl Host {
             has_left: false,
             sends: true,
             hears: true,
+            serves_image: false,
             last_heartbeat_ms: now_ms,
             volumes: BTreeMap::new(),
             workers: BTreeMap::new(),
@@ -190,7 +193,7 @@ impl Host {
     pub fn work(&mut self, state: &State, now_ms: u64, random: &mut Random, conditions: Conditions) -> Vec<(TaskId, Action)> {
         let Conditions { faults, checks_rivals } = conditions;
         let managers = self.is_connected().then_some(state);
-        let mut around = Surroundings { now_ms, volumes: &mut self.volumes, managers, random, faults };
+        let mut around = Surroundings { now_ms, volumes: &mut self.volumes, managers, random, faults, serves_image: self.serves_image };
         self.workers.values_mut().for_each(|worker| worker.advance(now_ms));
         let occupants = |workers: &BTreeMap<TaskId, Worker>| -> Vec<Occupant> {
             workers.values().filter_map(|worker| worker.occupant.clone()).filter(|_| checks_rivals).collect()

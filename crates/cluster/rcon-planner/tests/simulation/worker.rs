@@ -57,6 +57,7 @@ pub struct Surroundings<'a> {
     pub managers: Option<&'a State>,
     pub random: &'a mut Random,
     pub faults: bool,
+    pub serves_image: bool,
 }
 
 impl Worker {
@@ -169,8 +170,10 @@ impl Worker {
 
     fn execute(&mut self, action: Action, around: &mut Surroundings<'_>) -> bool {
         let failed = |state, why: &str| never_started(of_failure(state, &Failure::new(FailureKind::NotFound, why)));
+        let is_held = !around.serves_image && self.task.volumes.iter().any(|volume| volume.replicated);
         match action {
             Action::Wait | Action::WaitFor(_) => return false,
+            Action::Prepare | Action::Start | Action::Restart if is_held => return false,
             Action::Prepare if !self.template.secrets().is_empty() && around.managers.is_none() => return false,
             Action::Prepare => self.observed.outcome = self.prepare(around).err().map(|why| failed(TaskState::Rejected, why)),
             Action::Start => self.observed.outcome = self.start(around).err().map(|why| failed(TaskState::Failed, why)),

@@ -1,0 +1,116 @@
+//! A model of a node's images. The real rules decide which orders and streams it accepts.
+
+use std::collections::BTreeMap;
+
+use rcon_proto::v1::{self, ReplicaAction};
+use rcon_types::NodeId;
+
+use super::{Bug, world::VOLUME};
+use crate::{
+    harness::log::node_id,
+    simulation::host::{Files, Host, Volume},
+};
+
+pub struct Node {
+    pub host: Host,
+    pub orders: Vec<v1::ReplicaOrder>,
+    pub images: BTreeMap<u64, Image>,
+    /// It fails in these actions, as with a full disk.
+    pub failing: Vec<ReplicaAction>,
+}
+
+#[derive(Default)]
+pub struct Image {
+    pub status: v1::ReplicaStatus,
+    /// The contents of its newest snapshot.
+    pub files: Option<Files>,
+}
+
+/// A snapshot on its way.
+#[derive(Clone)]
+pub struct Stream {
+    pub id: u64,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub snapshot: v1::ReplicaSnapshot,
+    pub files: Option<Files>,
+}
+
+impl Node {
+    /// Acts on all orders, and returns what it sends.
+    pub fn follow_orders(&mut self, now_ms: u64, is_due: bool, bug: Option<Bug>) -> Vec<Stream> {
+        let mut streams = Vec::new();
+        self.host.serves_image = false;
+        for order in self.orders.clone() {
+            let (record, action) = (order.replication.as_ref().unwrap(), order.action());
+            if action == ReplicaAction::Wait {
+                continue;
+            }
+            let mut image = self.images.remove(&record.id).unwrap_or_default();
+            let status = &mut image.status;
+            status.done &= (status.step, status.action) == (record.step, order.action);
+            (status.id, status.step, status.action) = (record.id, record.step, order.action);
+            let outcome = order.check(status).and_then(|()| self.act(&order, &mut image, now_ms));
+            image.status.error = outcome.err().unwrap_or_default().to_owned();
+            let is_last = action == ReplicaAction::HandOver && !image.status.done;
+            if outcome.is_ok() && (is_last || (action == ReplicaAction::Serve && is_due)) {
+                if !(is_last && bug == Some(Bug::SendsNoLastSnapshot)) {
+                    image.files = self.host.volumes[VOLUME].files;
+                }
+                let number = image.status.newest.as_ref().map_or(1, |newest| newest.number + 1);
+                let snapshot =
+                    v1::ReplicaSnapshot { term: record.term, number, taken_ms: now_ms, volumes: record.volumes.clone(), incomplete: false };
+                (image.status.newest, image.status.sealed) = (Some(snapshot.clone()), is_last);
+                streams.extend(record.standby().map(|to| Stream {
+                    id: record.id,
+                    from: node_id(self.host.node),
+                    to,
+                    snapshot,
+                    files: image.files,
+                }));
+            }
+            if outcome.is_err() || action != ReplicaAction::Discard {
+                self.images.insert(record.id, image);
+            }
+        }
+        streams
+    }
+
+    fn act(&mut self, order: &v1::ReplicaOrder, image: &mut Image, now_ms: u64) -> Result<(), &'static str> {
+        let (record, status, host) = (order.replication.as_ref().unwrap(), &mut image.status, &mut self.host);
+        let is_live = !status.live_volumes.is_empty();
+        (status.term, status.settings) = (record.term, record.settings);
+        match order.action() {
+            action if self.failing.contains(&action) => return Err("no space left on device"),
+            ReplicaAction::Convert | ReplicaAction::HandOver | ReplicaAction::Revert if !status.done && host.has_writer(VOLUME) => {
+                return Err("a container uses the volume");
+            }
+            // It is done when the standby has answered.
+            ReplicaAction::HandOver => return Ok(()),
+            ReplicaAction::Serve => (status.sealed, host.serves_image) = (false, true),
+            ReplicaAction::Convert => {
+                host.volumes.entry(VOLUME.to_owned()).or_insert_with(|| Volume::new(now_ms));
+                status.live_volumes.clone_from(&record.volumes);
+            }
+            ReplicaAction::Promote if !is_live && host.volumes.contains_key(VOLUME) => return Err("another volume has that name"),
+            ReplicaAction::Promote if !is_live => {
+                host.volumes.insert(VOLUME.to_owned(), Volume { files: image.files, ..Volume::new(now_ms) });
+                (status.live_volumes, status.sealed) = (record.volumes.clone(), false);
+            }
+            ReplicaAction::Receive if is_live && !host.remove_volume(VOLUME) => return Err("a container has the volume"),
+            ReplicaAction::Receive | ReplicaAction::Revert => (status.live_volumes, status.sealed) = (Vec::new(), false),
+            ReplicaAction::Promote | ReplicaAction::Discard | ReplicaAction::Wait => {}
+        }
+        status.done = true;
+        Ok(())
+    }
+
+    /// The image that takes a stream, if it is accepted.
+    pub fn receiver(&mut self, stream: &Stream, bug: Option<Bug>) -> Option<&mut Image> {
+        let order = self.orders.iter().find(|order| order.replication.as_ref().unwrap().id == stream.id)?;
+        let image = self.images.get_mut(&stream.id).filter(|image| image.status.error.is_empty())?;
+        let is_earlier = order.action() == ReplicaAction::Receive && stream.snapshot.term < image.status.term;
+        (order.accepts_stream(&image.status, stream.from, &stream.snapshot) || (is_earlier && bug == Some(Bug::AcceptsEarlierTerms)))
+            .then_some(image)
+    }
+}

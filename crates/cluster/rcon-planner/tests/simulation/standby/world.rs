@@ -1,0 +1,316 @@
+//! The leader, the hosts and the streams between them, with the history of the database's files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_planner::volumes::{
+    Decision, inventory_update,
+    standby::{Reports, Standbys, Started},
+};
+use rcon_proto::{
+    levels::feature_level,
+    replication::{SIZE_LABEL, STANDBY_LABEL},
+    v1::{self, NodeState, op::Op},
+};
+use rcon_types::{Failure, NodeId};
+
+use super::{
+    Bug, KEEPS_WRITES, NEVER_GOES_BACK,
+    images::{Node, Stream},
+};
+use crate::{
+    harness::{
+        log::{Log, node_id},
+        specs::{Spec, web},
+    },
+    simulation::{
+        host::{Conditions, Files, Host, Power},
+        invariants::{ONE_WRITER, Violation, require},
+        random::Random,
+    },
+};
+
+pub const VOLUME: &str = "data";
+pub const HOSTS: [u16; 3] = [1, 2, 3];
+
+pub struct World {
+    pub log: Log,
+    pub random: Random,
+    pub bug: Option<Bug>,
+    /// The hosts that an operator has falsely said to be off. They may write to their old copy.
+    pub falsely_off: BTreeSet<u16>,
+    pub terms: u64,
+    nodes: BTreeMap<u16, Node>,
+    reports: Reports,
+    streams: Vec<Stream>,
+    /// The parent of each version of the files. Version 0 is the empty volume.
+    parents: Vec<u64>,
+    /// The last write of the rightful primary, and its term.
+    head: u64,
+    term: Option<v1::Term>,
+    /// The version of each snapshot, by its term and time.
+    snapshots: BTreeMap<(Option<v1::Term>, u64), u64>,
+    /// From a forced promotion until the next write: the version at the recovery point that the operator was shown.
+    promised: Option<u64>,
+    /// The hosts whose copy a forced promotion has replaced.
+    replaced: BTreeSet<u16>,
+}
+
+pub fn database(has_labels: bool) -> Spec {
+    web(1).volume("local").container(|container| {
+        if let (Some(v1::mount::Source::Volume(volume)), true) = (&mut container.mounts[0].source, has_labels) {
+            volume.labels = [(STANDBY_LABEL.into(), "1".into()), (SIZE_LABEL.into(), "1G".into())].into();
+        }
+    })
+}
+
+fn number(node: Option<NodeId>) -> u16 {
+    HOSTS.into_iter().find(|number| Some(node_id(*number)) == node).unwrap_or(0)
+}
+
+fn version(files: Option<Files>) -> u64 {
+    files.map_or(0, |files| files.id)
+}
+
+fn descends(parents: &[u64], mut version: u64, ancestor: u64) -> bool {
+    while version > ancestor {
+        version = parents[version as usize];
+    }
+    version == ancestor
+}
+
+impl World {
+    pub fn new(seed: u64, spec: Spec) -> Self {
+        let (mut log, mut nodes) = (Log::at_level(feature_level()), BTreeMap::new());
+        for number in HOSTS {
+            log.add_node(number);
+            log.describe_node(number, |node| node.standby_support = Some(v1::StandbySupport { usable: true, reason: String::new() }));
+            nodes.insert(
+                number,
+                Node { host: Host::new(number, log.now_ms), orders: Vec::new(), images: BTreeMap::new(), failing: Vec::new() },
+            );
+        }
+        log.create(spec.into());
+        let (falsely_off, reports, streams, snapshots, replaced) = Default::default();
+        Self {
+            log,
+            random: Random(seed),
+            bug: None,
+            falsely_off,
+            terms: 0,
+            nodes,
+            reports,
+            streams,
+            parents: vec![0],
+            head: 0,
+            term: None,
+            snapshots,
+            promised: None,
+            replaced,
+        }
+    }
+
+    pub const fn standbys(&self) -> Standbys<'_> {
+        Standbys { state: &self.log.state, reports: &self.reports, now_ms: self.log.now_ms }
+    }
+
+    pub fn node(&mut self, number: u16) -> &mut Node {
+        self.nodes.get_mut(&number).unwrap()
+    }
+
+    pub fn record(&self) -> Option<&v1::Replication> {
+        let state = &self.log.state;
+        state.replications().find(|record| record.primary().is_some_and(|node| state.volume_copy(VOLUME, node).is_some()))
+    }
+
+    /// The hosts of the primary and the standby, or 0.
+    pub fn roles(&self) -> (u16, u16) {
+        self.record().map_or((0, 0), |record| (number(record.primary()), number(record.standby())))
+    }
+
+    pub fn writers(&self) -> Vec<u16> {
+        HOSTS.into_iter().filter(|number| self.nodes[number].host.has_writer(VOLUME)).collect()
+    }
+
+    /// The host of each image.
+    pub fn images(&self) -> Vec<u16> {
+        self.nodes.iter().flat_map(|(number, node)| node.images.keys().map(move |_| *number)).collect()
+    }
+
+    pub fn pending_reason(&self) -> String {
+        let pending: Vec<_> = self.log.state.pending_tasks().map(|(id, _)| id).collect();
+        rcon_planner::pending_reasons(&self.log.state, &pending).into_values().collect()
+    }
+
+    pub fn describe(&self) -> String {
+        let record =
+            |record: &v1::Replication| (record.phase(), number(record.primary()), number(record.standby()), record.failure.clone());
+        let records: Vec<_> = self.log.state.replications().map(record).collect();
+        let problems: String = self.standbys().views().into_iter().map(|view| view.problem).collect();
+        format!("{records:?}, writers {:?}, images {:?}; {problems}; {}", self.writers(), self.images(), self.pending_reason())
+    }
+
+    pub fn heal(&mut self, number: u16) {
+        let host = &mut self.node(number).host;
+        (host.power, host.sends, host.hears) = (Power::On, true, true);
+    }
+
+    pub fn power_off(&mut self, number: u16) {
+        let node = self.nodes.get_mut(&number).unwrap();
+        node.host.power_off(self.log.now_ms);
+        (node.orders, node.host.serves_image) = (Vec::new(), false);
+    }
+
+    pub fn change_leader(&mut self) {
+        self.log.change_leader();
+        self.reports.clear();
+    }
+
+    /// `volume rm`.
+    pub fn remove_volume(&mut self, number: u16) {
+        let node = self.node(number);
+        if node.host.is_connected() && node.host.remove_volume(VOLUME) {
+            node.images.values_mut().for_each(|image| image.status.live_volumes.clear());
+            self.falsely_off.remove(&number);
+            self.replaced.remove(&number);
+        }
+    }
+
+    pub fn remove_obsolete(&mut self, number: u16) {
+        let (state, node) = (&self.log.state, node_id(number));
+        // A task that never started leaves an empty volume, which keeps its node from being the standby.
+        let is_left = state.reported_volume(VOLUME, node).is_some() && state.replication_of(VOLUME, node).is_none();
+        if state.volume_copy(VOLUME, node).map_or(is_left, |copy| !copy.is_current()) {
+            self.remove_volume(number);
+        }
+    }
+
+    pub fn replicate(&mut self, request: v1::ReplicateVolumeRequest) -> Result<Started, Failure> {
+        let settings = Some(v1::ReplicationSettings { size_bytes: 1 << 30, interval_ms: 0 });
+        self.standbys()
+            .replicate(&v1::ReplicateVolumeRequest { volume: VOLUME.into(), settings, ..request })
+            .map(|made| self.carry_out(made))
+    }
+
+    pub fn promote(&mut self, request: v1::PromoteVolumeRequest) -> Result<Started, Failure> {
+        let request = v1::PromoteVolumeRequest { volume: VOLUME.into(), ..request };
+        let decision = self.standbys().promote(&request)?;
+        if request.dry_run {
+            return Ok(decision.answer);
+        }
+        if decision.answer.change.loses_writes {
+            let record = &decision.edit.replications[0];
+            let term = record.promoted.as_ref().map_or(record.term, |snapshot| snapshot.term);
+            self.promised = Some(self.snapshots[&(term, decision.answer.change.replication.as_ref().unwrap().recovery_point_ms.unwrap())]);
+        }
+        if decision.answer.change.needs_confirmation {
+            self.replaced.insert(self.roles().0);
+        }
+        Ok(self.carry_out(decision))
+    }
+
+    pub fn carry_out<A>(&mut self, decision: Decision<A>) -> A {
+        for copy in decision.edit.copies.iter().filter(|copy| copy.is_current()) {
+            self.replaced.remove(&number(copy.node()));
+        }
+        self.log.apply(vec![Op::EditVolumes(decision.edit)]);
+        decision.answer
+    }
+
+    pub fn step(&mut self, faults: bool) -> Result<(), Violation> {
+        self.log.now_ms += 1_000;
+        let ops = self.log.plan_if_due();
+        self.log.apply(ops);
+        self.log.apply(self.log.releases());
+        if let Some(edit) = self.standbys().next_edit().filter(|_| !(faults && self.random.one_in(4))) {
+            self.carry_out(Decision { edit, answer: () });
+        }
+        for number in HOSTS {
+            self.exchange(number, faults);
+            self.run_host(number, faults);
+        }
+        if std::env::var("RCON_SEED").is_ok_and(|seeds| !seeds.contains("..")) {
+            println!("{}", self.describe());
+        }
+        self.writers().into_iter().try_for_each(|number| self.write(number))?;
+        // A stream may be cut, or arrive much later.
+        for stream in std::mem::take(&mut self.streams) {
+            let is_delayed = stream.snapshot.taken_ms < self.log.now_ms;
+            match if faults { self.random.below(40) } else { 39 } {
+                0 => {}
+                1..8 => self.streams.push(stream),
+                8..39 if is_delayed => self.streams.push(stream),
+                _ => self.deliver(&stream)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Each kind of message between a host and the managers may be late by itself.
+    fn exchange(&mut self, number: u16, faults: bool) {
+        let [tasks, volumes, images, orders, assignments] = [(); 5].map(|()| !(faults && self.random.one_in(4)));
+        let (id, node, log) = (node_id(number), self.nodes.get_mut(&number).unwrap(), &mut self.log);
+        if node.host.is_heard() {
+            node.host.last_heartbeat_ms = log.now_ms;
+        }
+        let state = if node.host.last_heartbeat_ms + 3_000 <= log.now_ms { NodeState::Down } else { NodeState::Ready };
+        if log.state.node(id).is_some_and(|stored| stored.state() != state) {
+            log.set_node_state(number, state);
+        }
+        if !node.host.is_heard() {
+            return;
+        }
+        if assignments && node.host.hears {
+            node.host.receive(&log.state);
+        }
+        if tasks && node.host.has_session() {
+            log.apply(node.host.reports());
+        }
+        if volumes {
+            log.apply(Vec::from_iter(inventory_update(&log.state, id, &node.host.inventory()).map(Op::UpdateVolumeInventory)));
+        }
+        if images {
+            self.reports.insert(id, node.images.values().map(|image| image.status.clone()).collect());
+            if orders && node.host.hears {
+                node.orders = Standbys { state: &log.state, reports: &self.reports, now_ms: log.now_ms }.orders(id);
+            }
+        }
+    }
+
+    fn run_host(&mut self, number: u16, faults: bool) {
+        let Some(node) = self.nodes.get_mut(&number).filter(|node| node.host.power == Power::On) else { return };
+        for stream in node.follow_orders(self.log.now_ms, self.log.now_ms.is_multiple_of(3_000), self.bug) {
+            self.snapshots.insert((stream.snapshot.term, stream.snapshot.taken_ms), version(stream.files));
+            self.streams.push(stream);
+        }
+        node.host.work(&self.log.state, self.log.now_ms, &mut self.random, Conditions { faults, checks_rivals: true });
+    }
+
+    fn write(&mut self, number: u16) -> Result<(), Violation> {
+        let (node, id) = (self.nodes.get_mut(&number).unwrap(), self.parents.len() as u64);
+        let found = version(node.host.volumes.get_mut(VOLUME).unwrap().files.replace(Files { id, writes: 0 }));
+        let term = node.images.values().find(|image| !image.status.live_volumes.is_empty()).and_then(|image| image.status.term);
+        self.parents.push(found);
+        if self.replaced.contains(&number) {
+            return require(self.falsely_off.contains(&number), ONE_WRITER, || format!("h{number} was off: {}", self.describe()));
+        }
+        let promised = self.promised.take_if(|_| term != self.term);
+        let is_right = promised.map_or(found == self.head, |promised| descends(&self.parents, found, promised));
+        require(is_right, KEEPS_WRITES, || format!("h{number} has {found}, not {} or {promised:?}: {}", self.head, self.describe()))?;
+        self.terms += u64::from(term > self.term);
+        (self.head, self.term) = (id, term);
+        Ok(())
+    }
+
+    fn deliver(&mut self, stream: &Stream) -> Result<(), Violation> {
+        let standby = self.nodes.get_mut(&number(Some(stream.to))).filter(|node| node.host.power == Power::On);
+        let Some(image) = standby.and_then(|node| node.receiver(stream, self.bug)) else { return Ok(()) };
+        let is_current = image.status.newest.as_ref().is_some_and(|newest| newest.term == image.status.term);
+        let (old, new) = (version(image.files), version(stream.files));
+        require(!is_current || descends(&self.parents, new, old), NEVER_GOES_BACK, || format!("{new} has replaced {old}"))?;
+        (image.status.newest, image.files) = (Some(stream.snapshot.clone()), stream.files);
+        if let Some(sender) = self.node(number(Some(stream.from))).images.get_mut(&stream.id) {
+            sender.status.done |= sender.status.sealed && sender.status.newest.as_ref() == Some(&stream.snapshot);
+        }
+        Ok(())
+    }
+}
