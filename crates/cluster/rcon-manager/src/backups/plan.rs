@@ -76,6 +76,10 @@ fn fingerprint(state: &State) -> Bytes {
             digest.update(format!("{node} {} {} {} {}", claim.name, claim.service, claim.slot, claim.started));
         }
     }
+    state.replications().for_each(|replication| digest.update(replication.encode_to_vec()));
+    if let Some(alerting) = state.alerting() {
+        digest.update(format!("{} {} {} {}", alerting.alert_url, alerting.heartbeat_url, alerting.format, alerting.delay_ms));
+    }
     let versions = state.services().map(|(_, service)| service.spec_version);
     let versions = versions.chain(state.networks().map(|(_, network)| network.version));
     let versions = versions.chain(state.secrets().map(|(_, secret)| secret.version));
