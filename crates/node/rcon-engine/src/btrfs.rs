@@ -55,12 +55,27 @@ struct QuotaLimit {
     reserved_exclusive: u64,
 }
 
+/// `struct btrfs_ioctl_get_subvol_rootref_args`.
+#[repr(C)]
+struct Children {
+    first_id: u64,
+    found: [[u64; 2]; 255],
+    count: u8,
+    padding: [u8; 7],
+}
+
+const READ_ONLY: u64 = 2;
 const ENABLE: u64 = 1;
 const LIMIT_REFERENCED: u64 = 1;
 
 const SUBVOLUME_CREATE: libc::c_ulong = nix::request_code_write!(0x94, 14, size_of::<Arguments>());
 const SUBVOLUME_DESTROY: libc::c_ulong = nix::request_code_write!(0x94, 15, size_of::<Arguments>());
 const SNAPSHOT_CREATE: libc::c_ulong = nix::request_code_write!(0x94, 23, size_of::<Arguments2>());
+const RESIZE: libc::c_ulong = nix::request_code_write!(0x94, 3, size_of::<Arguments>());
+const SYNC: libc::c_ulong = nix::request_code_none!(0x94, 8);
+const SUBVOLUME_FLAGS: libc::c_ulong = nix::request_code_read!(0x94, 25, size_of::<u64>());
+const SUBVOLUME_SET_FLAGS: libc::c_ulong = nix::request_code_write!(0x94, 26, size_of::<u64>());
+const SUBVOLUME_CHILDREN: libc::c_ulong = nix::request_code_readwrite!(0x94, 61, size_of::<Children>());
 const QUOTA_CONTROL: libc::c_ulong = nix::request_code_readwrite!(0x94, 40, size_of::<QuotaControl>());
 const QUOTA_RESCAN_WAIT: libc::c_ulong = nix::request_code_none!(0x94, 46);
 const QUOTA_LIMIT: libc::c_ulong = nix::request_code_read!(0x94, 43, size_of::<QuotaLimit>());
@@ -73,9 +88,48 @@ pub(crate) fn create(path: &Path) -> io::Result<()> {
 
 /// Makes a subvolume with all that another one has; both share it until one of them changes it.
 pub(crate) fn snapshot(source: &Path, path: &Path) -> io::Result<()> {
+    snapshot_with(source, path, 0)
+}
+
+/// The same, read-only. It is on disk when this returns.
+pub(crate) fn read_only_snapshot(source: &Path, path: &Path) -> io::Result<()> {
+    snapshot_with(source, path, READ_ONLY)
+}
+
+pub(crate) fn is_read_only(subvolume: &Path) -> io::Result<bool> {
+    let mut flags = 0_u64;
+    call(&File::open(subvolume)?, SUBVOLUME_FLAGS, &mut flags).map(|()| flags & READ_ONLY != 0)
+}
+
+/// A change is on disk when this returns.
+pub(crate) fn set_read_only(subvolume: &Path, read_only: bool) -> io::Result<()> {
+    let mut flags = if read_only { READ_ONLY } else { 0 };
+    call(&File::open(subvolume)?, SUBVOLUME_SET_FLAGS, &mut flags)
+}
+
+/// Whether a subvolume contains others, which its snapshots omit.
+pub(crate) fn has_nested(subvolume: &Path) -> io::Result<bool> {
+    let mut children = Children { first_id: 0, found: [[0; 2]; 255], count: 0, padding: [0; 7] };
+    match call(&File::open(subvolume)?, SUBVOLUME_CHILDREN, &mut children) {
+        Err(error) if error.raw_os_error() == Some(libc::EOVERFLOW) => Ok(true),
+        other => other.map(|()| children.count > 0),
+    }
+}
+
+/// Grows a file system to the size of its device.
+pub(crate) fn fill_device(path: &Path) -> io::Result<()> {
+    call(&File::open(path)?, RESIZE, &mut Arguments { fd: 0, name: filled(OsStr::new("max")) })
+}
+
+/// Syncs a file system, and has the kernel begin to free the space of removed subvolumes.
+pub(crate) fn sync(path: &Path) -> io::Result<()> {
+    call(&File::open(path)?, SYNC, &mut ())
+}
+
+fn snapshot_with(source: &Path, path: &Path, flags: u64) -> io::Result<()> {
     let (parent, name) = place(path)?;
     let source = File::open(source)?;
-    let mut arguments = Arguments2 { fd: source.as_raw_fd().into(), transaction: 0, flags: 0, unused: [0; 4], name: filled(name) };
+    let mut arguments = Arguments2 { fd: source.as_raw_fd().into(), transaction: 0, flags, unused: [0; 4], name: filled(name) };
     call(&parent, SNAPSHOT_CREATE, &mut arguments)
 }
 

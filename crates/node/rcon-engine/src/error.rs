@@ -234,6 +234,12 @@ pub enum EngineError {
         /// The limit.
         limit: usize,
     },
+    /// The state of a replica, or of one of its volumes, does not allow the operation.
+    #[error("{0}")]
+    Replica(String),
+    /// `btrfs send` or `btrfs receive` has failed by itself, as with a parent snapshot that it cannot use.
+    #[error("btrfs could not transfer the snapshot")]
+    SnapshotStream(#[source] io::Error),
     /// The engine is being shut down.
     #[error("the engine is shutting down")]
     ShuttingDown,
@@ -249,6 +255,10 @@ impl EngineError {
     /// The same for an action on a step of a build that concerns no file.
     pub(crate) fn step(action: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Step { reason: format!("failed to {action}: {error}") }
+    }
+
+    pub(crate) fn replica(reason: impl Into<String>) -> Self {
+        Self::Replica(reason.into())
     }
 
     /// Whether the disk (or the quota) was full.
@@ -316,6 +326,7 @@ impl EngineError {
             | Self::VolumeUsedSince(_)
             | Self::Plugin { .. }
             | Self::NoLog(_)
+            | Self::Replica(_)
             | Self::State { .. }
             | Self::Start { .. }
             | Self::Step { .. }
@@ -326,6 +337,7 @@ impl EngineError {
             | Self::Name(_)
             | Self::Invalid { .. }
             | Self::NoBindSource(_)
+            | Self::SnapshotStream(_)
             | Self::Confinement(_) => FailureKind::InvalidArgument,
             Self::NameTaken { .. } | Self::VolumeDiffers { .. } => FailureKind::AlreadyExists,
             Self::TooMany { .. } => FailureKind::ResourceExhausted,

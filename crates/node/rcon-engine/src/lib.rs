@@ -43,6 +43,7 @@ mod quota;
 mod record;
 mod recovery;
 mod removals;
+mod replica;
 mod request;
 mod restart;
 mod root;
@@ -87,6 +88,7 @@ pub use rcon_oci::{
     SHM_SIZE_BYTES, SeccompChoice, Security, SpecError, seccomp::SeccompProfile,
 };
 pub use record::{ContainerRecord, ContainerState, Exit};
+pub use replica::{IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot, replica_support};
 pub use request::{
     AttachRequest, CreateRequest, Created, ExecRequest, ListFilter, LogQuery, NetworkFiles, NetworkNamespace, StopRequest, WindowSize,
 };

@@ -82,3 +82,22 @@ pub(crate) const START_PATIENCE: Duration = Duration::from_secs(5);
 pub const BUILD_LAYERS: usize = 128;
 /// How much output of a step is read at a time.
 pub const STEP_OUTPUT_BYTES: usize = 32 << 10;
+
+/// How often the usage of a replica is checked.
+pub(crate) const REPLICA_CHECK: Duration = Duration::from_millis(500);
+/// How often its mounts are checked.
+pub(crate) const REPLICA_MOUNT_CHECK: Duration = Duration::from_secs(5);
+/// After how many received bytes its usage is checked too.
+pub(crate) const REPLICA_CHECK_BYTES: usize = 8 << 20;
+/// The usage from which an image grows.
+pub(crate) const REPLICA_GROW_PERCENT: u64 = 70;
+/// The usage from which a primary takes no snapshots.
+pub(crate) const REPLICA_PAUSE_PERCENT: u64 = 85;
+/// The usage from which it deletes those that it has.
+pub(crate) const REPLICA_DROP_PERCENT: u64 = 90;
+/// The size of an image is a multiple of this.
+pub(crate) const REPLICA_STEP_BYTES: u64 = 16 << 20;
+/// Images leave a tenth of the host's disk free, but no more than this.
+pub(crate) const REPLICA_HOST_MARGIN_BYTES: u64 = 2 << 30;
+/// How long the stream of a snapshot may make no progress.
+pub(crate) const REPLICA_STALL: Duration = Duration::from_secs(600);

@@ -4,5 +4,6 @@ mod life;
 mod limits;
 mod lost_records;
 mod recovery;
+mod replicas;
 mod storage;
 mod support;

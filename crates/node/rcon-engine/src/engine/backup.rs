@@ -303,7 +303,7 @@ impl Inner {
     }
 
     /// Keeps a volume from being removed until the value goes.
-    fn hold_for_backup(&self, name: &str) -> Result<Held, EngineError> {
+    pub(super) fn hold_for_backup(&self, name: &str) -> Result<Held, EngineError> {
         let unknown = || EngineError::UnknownVolume(name.to_owned());
         let parsed: VolumeName = name.parse().map_err(|_| unknown())?;
         let holder = ContainerId::from_bytes(random()?);
@@ -337,7 +337,7 @@ fn fill_directory<T>(
 }
 
 /// A volume that is being read by nobody's container.
-struct Held {
+pub(super) struct Held {
     volumes: Arc<Volumes>,
     volume: Arc<Volume>,
     holder: ContainerId,

@@ -30,7 +30,7 @@ use crate::{
     root::ContainerRoot,
     rootfs::RootFs,
     store::Change,
-    volume::{Driver, Subpath, Volume, copy_content, is_empty},
+    volume::{Driver, Subpath, Volume, copy_content, has_files, is_empty, staging},
 };
 
 /// The mounts of a container that is being created. Its volumes are held from now on.
@@ -115,6 +115,7 @@ impl Inner {
             while self.volumes.table.hold(&name, id).is_none() {
                 self.ensure_volume(request.clone()).await?;
             }
+            self.label_replicated(&name, request.labels).await?;
         }
         for request in plan.anonymous {
             claimed.fresh.push(self.prepare_volume(request, true).await?);
@@ -205,6 +206,7 @@ impl Inner {
     /// Mounts a volume for somebody, unless it is mounted already.
     pub(super) async fn mount_volume(&self, volume: &Volume, holder: ContainerId) -> Result<(), EngineError> {
         let mut mounted_for = self.turn_at(volume).await?;
+        self.volumes.paths.check_image(&volume.record.name)?;
         if mounted_for.is_empty() {
             let name = &volume.record.name;
             Driver::of(&volume.record)?.mount(name, &self.volumes.paths.data(name)).await?;
@@ -280,6 +282,7 @@ impl Filling {
             return Ok(());
         }
         let volumes = &self.volumes.paths;
+        volumes.check_image(&self.name)?;
         let data = volumes.data(&self.name);
         if !self.subpath.is_empty() {
             return match Subpath::open(&data, &self.subpath) {
@@ -289,11 +292,18 @@ impl Filling {
                 Err(error) => Err(error),
             };
         }
+        if !is_mounted && volumes.marks(&self.name).replica().is_some() && !has_files(&data)? {
+            // What a crash has left of an earlier attempt.
+            staging::abandon(&data)?;
+        }
         if !is_empty(&data)? {
             return Ok(());
         }
         if is_mounted {
             return self.fill(&data).map(drop);
+        }
+        if volumes.marks(&self.name).replica().is_some() {
+            return staging::fill_in_place(&data, |staged| self.fill(staged)).map(drop);
         }
         let staged = volumes.begin_filling(&self.name)?;
         if self.fill(&staged)? {

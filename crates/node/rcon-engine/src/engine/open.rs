@@ -45,6 +45,7 @@ impl Engine {
             let (inner, records) = blocking(move || Inner::load(options)).await?;
             let inner = Arc::new(inner);
             inner.finish_recorded_removals().await?;
+            inner.mount_replicas().await;
             inner.protect_set_aside().await;
             for record in records {
                 let name = record.name.clone();
@@ -55,6 +56,7 @@ impl Engine {
             }
             inner.clear_volume_mounts().await;
             inner.keep_reserve().await;
+            inner.volumes.replicas.all().into_iter().for_each(|replica| inner.keep_replica(replica));
             let stop = Arc::new(inner.stopping.clone().drop_guard());
             Ok(Self { inner, _stop: stop })
         })

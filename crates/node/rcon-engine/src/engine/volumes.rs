@@ -11,6 +11,7 @@ use crate::{
     engine::{Engine, Inner, blocking, create::random, now_ms},
     error::EngineError,
     event::VolumeEventKind,
+    replica::Replicas,
     store::Change,
     volume::{Driver, Filters, LOCAL, Volume, VolumeInfo, VolumePaths, VolumeRecord, VolumeRequest, VolumeTable, remove_files, size_of},
 };
@@ -19,6 +20,7 @@ use crate::{
 pub(super) struct Volumes {
     pub(super) paths: VolumePaths,
     pub(super) table: VolumeTable,
+    pub(super) replicas: Replicas,
     /// Held while a volume comes or goes, so that directories, store and table agree.
     pub(super) changing: tokio::sync::Mutex<()>,
 }
@@ -43,7 +45,7 @@ impl Volumes {
     pub(super) fn open(data_dir: &Path, records: Vec<VolumeRecord>) -> Result<Self, EngineError> {
         let paths = VolumePaths::new(data_dir);
         paths.repair(&records)?;
-        Ok(Self { paths, table: VolumeTable::new(records), changing: tokio::sync::Mutex::default() })
+        Ok(Self { paths, table: VolumeTable::new(records), replicas: Replicas::open(data_dir)?, changing: tokio::sync::Mutex::default() })
     }
 }
 
@@ -241,7 +243,8 @@ impl Inner {
         }
     }
 
-    pub(super) async fn remove_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
+    /// Removes a volume's record and its directory, but no files in a replica.
+    pub(super) async fn remove_directory_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
         let reachable = match self.volumes.table.get(name).filter(|volume| volume.holders().is_empty()) {
             Some(volume) => Driver::wait_for(&volume.record.driver).await,
             None => Ok(()),

@@ -8,6 +8,7 @@
 //! | `copy-id` | The id that the cluster has issued for this copy, in hexadecimal; or `imported` from an import until it gets one. |
 //! | `may-be-empty` | Its service empties it, so it is not lost without files. |
 //! | `needs-files` | It has no copy id, as with a global service, but is lost without its files all the same. |
+//! | `replica` | The id of the image that has its files, in hexadecimal. It is lost while that is not mounted at `_data`. |
 //! | `had-files` | A service's files were seen in it. Holds the mount point of their file system, unless the mark is below that too. |
 
 use std::{fs, io, path::PathBuf};
@@ -20,7 +21,7 @@ use super::{
     directory::{Listing, Location},
     uses,
 };
-use crate::error::EngineError;
+use crate::{error::EngineError, replica::is_mounted};
 
 const UNUSED: &str = "unused";
 const LOST: &str = "lost";
@@ -29,6 +30,7 @@ const COPY_ID: &str = "copy-id";
 const HAD_FILES: &str = "had-files";
 const MAY_BE_EMPTY: &str = "may-be-empty";
 const NEEDS_FILES: &str = "needs-files";
+const REPLICA: &str = "replica";
 const IMPORTED: &str = "imported";
 
 /// The marks of one volume that is a directory of this host. Its methods block.
@@ -72,9 +74,25 @@ impl Marks {
 
     /// The mount point of the volume's files, if nothing is mounted there now. Whatever the directory shows then is not its data.
     pub(crate) fn missing_mount(&self) -> Option<PathBuf> {
+        if self.lacks_image() {
+            return Some(self.dir.join("_data"));
+        }
         let recorded = PathBuf::from(self.read(HAD_FILES).filter(|point| !point.is_empty())?);
         let Location { path, file_system } = self.location()?;
         (path.starts_with(&recorded) && !file_system.mount_point.starts_with(&recorded)).then_some(recorded)
+    }
+
+    pub(crate) fn replica(&self) -> Option<u64> {
+        u64::from_str_radix(&self.read(REPLICA)?, 16).ok()
+    }
+
+    pub(crate) fn set_replica(&self, id: Option<u64>) -> Result<(), EngineError> {
+        id.map_or_else(|| self.remove(&[REPLICA]), |id| self.write(REPLICA, &format!("{id:016x}")))
+    }
+
+    /// Whether its files are in an image that is not mounted.
+    pub(crate) fn lacks_image(&self) -> bool {
+        self.dir.join(REPLICA).exists() && !is_mounted(&self.dir.join("_data"))
     }
 
     pub(crate) fn had_files(&self) -> bool {
@@ -90,7 +108,7 @@ impl Marks {
         let own = self.dir.canonicalize().map_err(EngineError::io("resolve", &self.dir))?;
         // Without a location it could not be read, and only may have files.
         let Some(location) = self.location() else { return Ok(()) };
-        let point = Some(location.file_system.mount_point).filter(|point| !own.starts_with(point));
+        let point = Some(location.file_system.mount_point).filter(|point| !own.starts_with(point) && self.replica().is_none());
         self.write(HAD_FILES, &point.unwrap_or_default().to_string_lossy())
     }
 

@@ -75,6 +75,20 @@ impl VolumePaths {
         make_data(&self.new_dir(name))
     }
 
+    /// Gives a prepared volume the mark of a replica; on disk when this returns.
+    pub(crate) fn mark_prepared(&self, name: &VolumeName, replica: u64) -> Result<(), EngineError> {
+        Marks::new(self.new_dir(name)).set_replica(Some(replica))?;
+        rcon_disk::sync_directory(&self.root).map_err(EngineError::io("sync", &self.root))
+    }
+
+    /// Fails if a volume's files are in an image that is not mounted.
+    pub(crate) fn check_image(&self, name: &VolumeName) -> Result<(), EngineError> {
+        if self.marks(name).lacks_image() {
+            return Err(EngineError::replica(format!("the image with the files of volume `{name}` is not mounted; rcond's log says why")));
+        }
+        Ok(())
+    }
+
     /// Takes back what [`Self::prepare`] made.
     pub(crate) fn discard(&self, name: &VolumeName) -> Result<(), EngineError> {
         remove(&self.new_dir(name))
@@ -92,6 +106,11 @@ impl VolumePaths {
         remove(&filling)?;
         fs::create_dir(&filling).map_err(EngineError::io("make", &filling))?;
         Ok(filling)
+    }
+
+    /// Deletes the directory of [`Self::begin_filling`].
+    pub(crate) fn abandon_filling(&self, name: &VolumeName) -> Result<(), EngineError> {
+        remove(&self.dir(name).join(FILLING))
     }
 
     /// Makes what was filled the volume's files; they were none before.

@@ -45,6 +45,11 @@ pub(crate) fn inherit_owner(data: &Path, staged: &Path) {
     let _ = fs::set_permissions(staged, metadata.permissions());
 }
 
+/// Removes the subdirectory.
+pub(crate) fn abandon(data: &Path) -> Result<(), EngineError> {
+    remove(&data.join(STAGING))
+}
+
 /// Removes everything in a directory.
 pub(crate) fn clear(data: &Path) -> Result<(), EngineError> {
     for entry in fs::read_dir(data).map_err(EngineError::io("read", data))? {

@@ -72,6 +72,14 @@ impl Host {
         Some(host)
     }
 
+    /// A host that can hold replicas. Its data directory is an ext4 of its own, whose unmount takes their mounts along.
+    pub fn for_replicas() -> Option<Self> {
+        let host = Self::new()?;
+        rcon_engine::replica_support().inspect_err(|reason| eprintln!("SKIPPED: {reason}")).ok()?;
+        assert!(host.on_disk(&["mkfs.ext4", "-q"], "loop"));
+        Some(host)
+    }
+
     /// Makes a file system in a file and mounts it as the data directory.
     fn on_disk(&self, make: &[&str], options: &str) -> bool {
         let file = self.dir.path().join("disk");

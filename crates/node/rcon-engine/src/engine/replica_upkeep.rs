@@ -1,0 +1,121 @@
+//! Keeps each replica mounted and gives it space, with or without a cluster.
+
+use std::sync::Arc;
+
+use rcon_types::MutexExt;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use crate::{
+    engine::{
+        Inner, blocking,
+        replicas::{on, sweep},
+    },
+    error::EngineError,
+    limits::{REPLICA_CHECK, REPLICA_MOUNT_CHECK},
+    overlay::unmount,
+    replica::{Contents, Replica, is_mounted},
+};
+
+impl Inner {
+    /// Mounts the replicas, and finishes or undoes what a crash has interrupted. A damaged one affects only its own volumes.
+    pub(super) async fn mount_replicas(&self) {
+        for replica in self.volumes.replicas.all() {
+            let lock = replica.lock().await;
+            let contents = Contents::new(replica, lock);
+            if self.mount_replica(&contents).await {
+                sweep(&contents).await;
+                let (volumes, names) = (self.volumes.clone(), contents.replica.info().volumes);
+                // The originals of an interrupted conversion. The next start tries again.
+                let _ = blocking(move || names.iter().try_for_each(|name| volumes.paths.abandon_filling(name))).await;
+            }
+        }
+    }
+
+    /// Looks after a replica for as long as it exists. The engine must know by then which containers run.
+    pub(super) fn keep_replica(self: &Arc<Self>, replica: Arc<Replica>) {
+        let inner = self.clone();
+        self.tasks.spawn(rcon_spawn::boxed(async move {
+            let mut checked = Instant::now();
+            while inner.stopping.run_until_cancelled(sleep(REPLICA_CHECK)).await.is_some() && inner.volumes.replicas.contains(&replica) {
+                // The init system unmounts the images of a host that shuts down.
+                if checked.elapsed() >= REPLICA_MOUNT_CHECK
+                    && !inner.host_stopping.is_cancelled()
+                    && let Some(lock) = replica.try_lock()
+                {
+                    inner.repair_replica(&Contents::new(replica.clone(), lock)).await;
+                    checked = Instant::now();
+                }
+                inner.check_space(&replica).await;
+            }
+        }));
+    }
+
+    async fn check_space(&self, replica: &Arc<Replica>) {
+        let measured = replica.clone();
+        let must_prune = blocking(move || {
+            let grown = measured.image.grow(measured.info().settings.unwrap_or_default().size_bytes, 0);
+            let space = measured.image.space()?;
+            let mut info = measured.info.locked();
+            (info.size_bytes, info.used_bytes) = (space.size, space.used);
+            record(&mut info.space_error, &grown);
+            Ok(grown.is_err() && space.must_drop_snapshots() && !info.volumes.is_empty() && !info.sealed && !info.snapshots.is_empty())
+        });
+        if must_prune.await.unwrap_or(false)
+            && let Ok(contents) = self.open_replica(replica.id).await
+            && on(&contents, |contents| contents.prune(None)).await.is_ok()
+        {
+            warn!(image = %replica.image.file.display(), "deleted the snapshots of a full image; its standby falls behind");
+        }
+    }
+
+    async fn repair_replica(&self, contents: &Contents) {
+        let (volumes, info) = (self.volumes.clone(), contents.replica.info());
+        let directories: Vec<_> = info.volumes.iter().map(|name| volumes.paths.data(name)).collect();
+        let observe = |contents: &Contents| Ok((contents.replica.image.file.try_exists().ok(), contents.replica.image.has_failed()));
+        let Ok((exists, has_failed)) = on(contents, observe).await else { return };
+        // Deleting the file is how an operator discards an image without a cluster.
+        if exists == Some(false) && self.discard_replica(contents).await.is_ok() {
+            return;
+        }
+        let idle = if has_failed { self.lock_idle(&info.volumes).ok() } else { None };
+        let must_unmount = idle.is_some();
+        let is_intact = on(contents, move |contents| {
+            if must_unmount {
+                directories.iter().try_for_each(|data| unmount(data).map(drop))?;
+                contents.replica.image.unmount()?;
+            }
+            contents.open().map(|_| directories.iter().all(|data| is_mounted(data)))
+        });
+        if !is_intact.await.unwrap_or(false) || info.mount_error.is_some() {
+            self.mount_replica(contents).await;
+        }
+    }
+
+    /// Whether the image and all its volumes are mounted now.
+    async fn mount_replica(&self, contents: &Contents) -> bool {
+        let volumes = self.volumes.clone();
+        let opened = on(contents, move |contents| {
+            contents.open().inspect_err(|_| {
+                let marked = volumes.marked_for(contents.replica.id).unwrap_or_default();
+                contents.replica.info.locked().volumes = marked;
+            })
+        });
+        let mounted = match opened.await {
+            Ok(_) => self.attach_volumes(contents).await,
+            Err(error) => Err(error),
+        };
+        record(&mut contents.replica.info.locked().mount_error, &mounted);
+        mounted.is_ok()
+    }
+}
+
+/// Keeps the error of a periodic check, and logs it when the check begins to fail.
+pub(super) fn record(last: &mut Option<String>, outcome: &Result<(), EngineError>) {
+    let failure = outcome.as_ref().err().map(EngineError::failure);
+    let text = failure.map(|failure| [vec![failure.message], failure.causes].concat().join(": "));
+    if let Some(error) = text.as_ref().filter(|_| last.is_none()) {
+        warn!(%error, "the image of a replicated volume needs attention");
+    }
+    *last = text;
+}

@@ -1,0 +1,230 @@
+//! The subvolumes and the state in a mounted image. All functions block.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use rcon_disk::{Replace, ignore_missing};
+use rcon_types::{MutexExt, VolumeName};
+use tokio::sync::OwnedMutexGuard;
+
+use super::{
+    state::{IncomingSnapshot, ReplicaSnapshot, State},
+    table::Replica,
+};
+use crate::{btrfs, error::EngineError, remove_tree::remove_tree};
+
+const STATE: &str = "state.json";
+
+/// A replica whose lock is held until the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct Contents {
+    pub(crate) replica: Arc<Replica>,
+    _lock: Arc<OwnedMutexGuard<()>>,
+}
+
+impl Contents {
+    pub(crate) fn new(replica: Arc<Replica>, lock: OwnedMutexGuard<()>) -> Self {
+        Self { replica, _lock: Arc::new(lock) }
+    }
+
+    /// Mounts the image if necessary, and reads its state.
+    pub(crate) fn open(&self) -> Result<State, EngineError> {
+        self.replica.image.mount()?;
+        // Only a new image gets an empty state: in any other, that would make remainders of all files.
+        if entries(self.root())?.iter().all(|path| *path != self.snapshots() && *path != self.live()) {
+            self.write(&State::default())?;
+            fs::create_dir(self.snapshots()).map_err(EngineError::io("make", self.snapshots()))?;
+            self.sync()?;
+        }
+        self.state()
+    }
+
+    /// Reads the state, and updates what is shown of the replica.
+    pub(crate) fn state(&self) -> Result<State, EngineError> {
+        let path = self.root().join(STATE);
+        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<State>(&bytes)?));
+        let mut state = read.map_err(EngineError::io("read", path))?;
+        // What was read may not be on disk then.
+        self.check_writable()?;
+        state.snapshots.retain(|snapshot| !matches!(self.snapshot(snapshot).try_exists(), Ok(false)));
+        let mut info = self.replica.info.locked();
+        (info.settings, info.sealed, info.emptied) = (state.settings, state.sealed, state.emptied);
+        (info.volumes, info.snapshots) = (state.volumes.clone(), state.snapshots.clone());
+        Ok(state)
+    }
+
+    /// Changes the state; on disk when this returns.
+    pub(crate) fn commit(&self, change: impl FnOnce(&mut State)) -> Result<(), EngineError> {
+        let old = self.state()?;
+        let mut new = old.clone();
+        change(&mut new);
+        if new == old { Ok(()) } else { self.write(&new).and_then(|()| self.state()).map(drop) }
+    }
+
+    pub(crate) fn sync(&self) -> Result<(), EngineError> {
+        btrfs::sync(self.root()).map_err(EngineError::io("sync", self.root()))?;
+        self.check_writable()
+    }
+
+    /// The files of a volume.
+    pub(crate) fn volume(&self, name: &VolumeName) -> PathBuf {
+        self.live().join(name.as_str())
+    }
+
+    /// Creates an empty directory for a volume, which counts once the state lists it.
+    pub(crate) fn add_directory(&self, name: &VolumeName) -> Result<PathBuf, EngineError> {
+        let (live, directory) = (self.live(), self.volume(name));
+        let created = if live.exists() { Ok(()) } else { btrfs::create(&live) };
+        created.and_then(|()| fs::create_dir(&directory)).map_err(EngineError::io("make", &directory))?;
+        Ok(directory)
+    }
+
+    /// Deletes the files of a volume that was removed.
+    pub(crate) fn remove_volume(&self, name: &VolumeName) -> Result<(), EngineError> {
+        self.commit(|state| {
+            if state.volumes.remove(name) && state.volumes.is_empty() {
+                (state.emptied, state.sealed) = (true, false);
+            }
+        })?;
+        self.sweep()
+    }
+
+    /// Deletes what the state does not list.
+    pub(crate) fn sweep(&self) -> Result<(), EngineError> {
+        let (state, live) = (self.state()?, self.live());
+        let mut remainders = entries(&self.snapshots())?;
+        remainders.retain(|path| state.snapshots.iter().all(|snapshot| self.snapshot(snapshot) != *path));
+        if state.volumes.is_empty() {
+            remainders.extend(live.exists().then_some(live));
+        } else if !btrfs::is_read_only(&live).map_err(EngineError::io("read", &live))? {
+            remainders.extend(entries(&live)?.into_iter().filter(|path| state.volumes.iter().all(|name| self.volume(name) != *path)));
+        }
+        self.delete(&remainders)
+    }
+
+    /// Deletes the snapshots of a primary but one. It writes no file, and so works in a full image.
+    pub(crate) fn prune(&self, keep: Option<&ReplicaSnapshot>) -> Result<(), EngineError> {
+        let state = self.state()?;
+        if state.volumes.is_empty() || state.sealed {
+            return Ok(());
+        }
+        let mut others = entries(&self.snapshots())?;
+        others.retain(|path| keep.is_none_or(|keep| self.snapshot(keep) != *path));
+        self.delete(&others).and(self.state()).map(drop)
+    }
+
+    /// Takes a snapshot for a standby that has these, and deletes those that are of no use for it.
+    pub(crate) fn take_snapshot(&self, at_standby: &[ReplicaSnapshot], seal: bool) -> Result<ReplicaSnapshot, EngineError> {
+        let (state, live) = (self.state()?, self.live());
+        if state.volumes.is_empty() {
+            return Err(EngineError::replica("the image has no volumes"));
+        }
+        // As after this host's disk was restored. Later numbers would replace the better copy.
+        if at_standby.iter().any(|theirs| (theirs.term, theirs.number) > (state.term(), state.last_number)) {
+            return Err(EngineError::replica("the standby has a later snapshot than this node has taken"));
+        }
+        if let Some(last) = state.snapshots.last().filter(|_| state.sealed) {
+            return Ok(last.clone());
+        }
+        self.prune(state.snapshots.iter().rfind(|own| at_standby.contains(own)))?;
+        let has_nested = || btrfs::has_nested(&live).map_err(EngineError::io("list the subvolumes of", &live));
+        let had_nested = has_nested()?;
+        if seal && had_nested {
+            return Err(EngineError::replica("a volume contains btrfs subvolumes, which snapshots omit"));
+        } else if seal {
+            self.set_read_only(true)?;
+        } else if let Err(error) = self.replica.image.grow(0, 0)
+            && !self.replica.image.space()?.allows_snapshot()
+        {
+            return Err(error);
+        }
+        let (term, number, taken_ms) = (state.term(), state.last_number + 1, rcon_clock::now_ms());
+        let mut snapshot = ReplicaSnapshot { term, number, taken_ms, volumes: state.volumes, incomplete: had_nested };
+        btrfs::read_only_snapshot(&live, &self.snapshot(&snapshot)).map_err(EngineError::io("take a snapshot of", &live))?;
+        snapshot.incomplete |= has_nested()?;
+        self.commit(|state| {
+            (state.last_number, state.sealed) = (number, seal && !snapshot.incomplete);
+            state.snapshots.push(snapshot.clone());
+        })?;
+        Ok(snapshot)
+    }
+
+    /// Makes the volumes writable.
+    pub(crate) fn unseal(&self) -> Result<(), EngineError> {
+        self.commit(|state| state.sealed = false)?;
+        if self.live().exists() { self.set_read_only(false) } else { Ok(()) }
+    }
+
+    /// Makes the volumes of a snapshot live. The image has none.
+    pub(crate) fn promote(&self, snapshot: &ReplicaSnapshot) -> Result<(), EngineError> {
+        self.sweep()?;
+        for path in snapshot.volumes.iter().map(|name| self.snapshot(snapshot).join(name.as_str())) {
+            // A symbolic link from another node would have a directory of this host mounted.
+            if !fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) {
+                return Err(EngineError::io("promote", path)(io::ErrorKind::NotADirectory.into()));
+            }
+        }
+        btrfs::snapshot(&self.snapshot(snapshot), &self.live()).map_err(EngineError::io("create", self.live()))?;
+        self.commit(|state| (state.volumes, state.sealed) = (snapshot.volumes.clone(), false))
+    }
+
+    /// Lets a received snapshot replace the earlier ones.
+    pub(crate) fn accept(&self, incoming: IncomingSnapshot) -> Result<(), EngineError> {
+        let path = self.snapshot(&incoming.snapshot);
+        if path.is_symlink() || !path.is_dir() || !btrfs::is_read_only(&path).unwrap_or(false) {
+            return Err(EngineError::replica("the stream did not contain the announced snapshot"));
+        }
+        self.sync()?;
+        self.commit(|state| (state.snapshots, state.labels) = (vec![incoming.snapshot], incoming.labels))
+    }
+
+    pub(super) fn snapshots(&self) -> PathBuf {
+        self.root().join("snapshots")
+    }
+
+    pub(super) fn snapshot(&self, snapshot: &ReplicaSnapshot) -> PathBuf {
+        self.snapshots().join(snapshot.name())
+    }
+
+    fn root(&self) -> &Path {
+        &self.replica.image.mount_point
+    }
+
+    fn live(&self) -> PathBuf {
+        self.root().join("live")
+    }
+
+    fn set_read_only(&self, read_only: bool) -> Result<(), EngineError> {
+        btrfs::set_read_only(&self.live(), read_only).map_err(EngineError::io("change the flags of", self.live()))
+    }
+
+    fn check_writable(&self) -> Result<(), EngineError> {
+        if self.replica.image.has_failed() {
+            return Err(EngineError::replica("the image is read-only after an I/O error; it is mounted again when no container uses it"));
+        }
+        Ok(())
+    }
+
+    fn write(&self, state: &State) -> Result<(), EngineError> {
+        let path = self.root().join(STATE);
+        let bytes = serde_json::to_vec(state).map_err(io::Error::from);
+        bytes.and_then(|bytes| Replace::file(&path).write(&bytes)).map_err(EngineError::io("write to", &path))
+    }
+
+    fn delete(&self, paths: &[PathBuf]) -> Result<(), EngineError> {
+        for path in paths {
+            // A subvolume with nested ones can only be removed file by file.
+            let removed = btrfs::remove(path).or_else(|_| fs::remove_file(path)).or_else(|_| remove_tree(path));
+            ignore_missing(removed).map_err(EngineError::io("remove", path))?;
+        }
+        if paths.is_empty() { Ok(()) } else { self.sync() }
+    }
+}
+
+fn entries(directory: &Path) -> Result<Vec<PathBuf>, EngineError> {
+    let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    paths.map_err(EngineError::io("read", directory))
+}

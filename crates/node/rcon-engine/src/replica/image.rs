@@ -1,0 +1,172 @@
+//! A fully allocated file with btrfs in it. All functions block.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
+
+use nix::mount::{MsFlags, mount};
+use rcon_disk::{Replace, ignore_missing, preallocate, sync_directory};
+use rcon_types::MutexExt;
+use rustix::fs::{IFlags, StatVfsMountFlags, ioctl_setflags, statvfs};
+
+use super::{loop_device::LoopDevice, programs, space::Space};
+use crate::{btrfs, error::EngineError, overlay::unmount};
+
+/// Discards would punch holes into the file. Without `ssd`, btrfs delays concurrent syncs to batch them.
+const OPTIONS: &str = "nodiscard,ssd";
+
+pub(crate) struct Image {
+    pub(crate) file: PathBuf,
+    pub(super) mount_point: PathBuf,
+    directory: PathBuf,
+    /// Also held while the image grows.
+    mounted: Mutex<Option<Mounted>>,
+}
+
+struct Mounted {
+    device: LoopDevice,
+    /// Where sysfs shows the space for data.
+    counters: Option<PathBuf>,
+}
+
+impl Image {
+    pub(super) fn new(directory: &Path, id: u64) -> Self {
+        let mount_point = directory.join(format!("{id:016x}"));
+        Self { file: mount_point.with_extension("img"), mount_point, directory: directory.to_owned(), mounted: Mutex::default() }
+    }
+
+    /// Allocates and formats the file, unless it exists.
+    pub(super) fn create(&self, least_bytes: u64) -> Result<(), EngineError> {
+        let new = self.file.with_extension("new");
+        let create = || -> io::Result<()> {
+            if self.file.try_exists()? {
+                return Ok(());
+            }
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+            let (bytes, spare) = (Space { size: 0, used: 0 }.desired_size(least_bytes, 0), space_of(&self.directory)?.spare());
+            if bytes > spare {
+                return Err(shortage(bytes - spare));
+            }
+            Replace::file(&self.file).temporary(new.clone()).write_with(&mut |file| {
+                if btrfs::is_btrfs(&new) {
+                    // Otherwise each overwrite would need new blocks.
+                    ioctl_setflags(&*file, IFlags::NOCOW)?;
+                }
+                extend(file, bytes)?;
+                let made = programs::command("mkfs.btrfs")?.args(["--quiet", "--nodiscard", "--metadata", "single"]).arg(&new).output()?;
+                programs::outcome(made.status, &made.stderr)
+            })?;
+            sync_directory(&self.directory.join(".."))
+        };
+        create().inspect_err(|_| drop(fs::remove_file(&new))).map_err(EngineError::io("create the image", &self.file))
+    }
+
+    /// Mounts it, unless it is mounted.
+    pub(super) fn mount(&self) -> Result<(), EngineError> {
+        let mut mounted = self.mounted.locked();
+        if mounted.is_some() && is_mounted(&self.mount_point) {
+            return Ok(());
+        }
+        let attach = || -> io::Result<Mounted> {
+            let device = LoopDevice::of(&self.file)?;
+            if !is_mounted(&self.mount_point) {
+                fs::create_dir_all(&self.mount_point)?;
+                let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC | MsFlags::MS_NOATIME;
+                mount(Some(&device.path()), &self.mount_point, Some("btrfs"), flags, Some(OPTIONS))?;
+            }
+            let mut all = fs::read_dir("/sys/fs/btrfs").into_iter().flatten().flatten().map(|entry| entry.path());
+            let own = all.find(|path| path.join("devices").join(&device.name).exists());
+            Ok(Mounted { device, counters: own.map(|path| path.join("allocation/data")) })
+        };
+        *mounted = Some(attach().map_err(EngineError::io("mount the image", &self.file))?);
+        Ok(())
+    }
+
+    pub(crate) fn unmount(&self) -> Result<(), EngineError> {
+        let mut mounted = self.mounted.locked();
+        unmount(&self.mount_point)?;
+        *mounted = None;
+        Ok(())
+    }
+
+    pub(super) fn delete(&self) -> Result<(), EngineError> {
+        self.unmount()?;
+        let deleted = ignore_missing(fs::remove_dir(&self.mount_point)).and_then(|()| ignore_missing(fs::remove_file(&self.file)));
+        deleted.and_then(|()| sync_directory(&self.directory)).map_err(EngineError::io("remove", &self.file))
+    }
+
+    /// Whether btrfs has made it read-only after an error.
+    pub(crate) fn has_failed(&self) -> bool {
+        statvfs(&self.mount_point).is_ok_and(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))
+    }
+
+    /// Its usage, including writes that are not committed yet, which statvfs(3) omits.
+    pub(crate) fn space(&self) -> Result<Space, EngineError> {
+        self.with_mount("measure the image", |mounted| self.measure(mounted))
+    }
+
+    /// Grows it to [`Space::desired_size`], or as far as the disk allows. It also allocates again what `fstrim` has freed.
+    pub(crate) fn grow(&self, least_bytes: u64, incoming_bytes: u64) -> Result<(), EngineError> {
+        self.with_mount("allocate disk space for the image", |mounted| {
+            let file = File::options().write(true).open(&self.file)?;
+            let (length, space) = (file.metadata()?.len(), self.measure(mounted)?);
+            preallocate(&file, length)?;
+            let desired = space.desired_size(least_bytes, incoming_bytes);
+            let possible = desired.clamp(length, length + space_of(&self.directory)?.spare());
+            if possible > space.size {
+                extend(&file, possible)?;
+                mounted.device.resize()?;
+                btrfs::fill_device(&self.mount_point)?;
+                tracing::info!(image = %self.file.display(), bytes = possible, "grew the image of a replicated volume");
+            }
+            if possible < desired { Err(shortage(desired - possible)) } else { Ok(()) }
+        })
+    }
+
+    fn with_mount<T>(&self, action: &'static str, work: impl FnOnce(&Mounted) -> io::Result<T>) -> Result<T, EngineError> {
+        let mounted = self.mounted.locked();
+        let usable = mounted.as_ref().filter(|_| is_mounted(&self.mount_point) && !self.has_failed());
+        usable.ok_or_else(|| io::Error::other("it is not mounted writable")).and_then(work).map_err(EngineError::io(action, &self.file))
+    }
+
+    fn measure(&self, mounted: &Mounted) -> io::Result<Space> {
+        let Space { size, used } = space_of(&self.mount_point)?;
+        let read = |name: &str| fs::read_to_string(mounted.counters.as_ref()?.join(name)).ok()?.trim_end().parse::<u64>().ok();
+        let used = ["bytes_may_use", "bytes_reserved"].into_iter().filter_map(read).fold(used, u64::saturating_add);
+        Ok(Space { size, used: used.min(size) })
+    }
+}
+
+/// Whether a directory shows another file system than its parent.
+pub(crate) fn is_mounted(directory: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    device(directory).is_some_and(|own| Some(own) != directory.parent().and_then(device))
+}
+
+/// Shows a directory of an image at a volume's `_data`, without the restrictions of the image's own mount.
+pub(crate) fn bind(source: &Path, data: &Path) -> Result<(), EngineError> {
+    let none = None::<&str>;
+    let bound = if is_mounted(data) { Ok(()) } else { mount(Some(source), data, none, MsFlags::MS_BIND, none) };
+    let bound = bound.and_then(|()| mount(none, data, none, MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_NOATIME, none));
+    bound.map_err(|error| EngineError::io("mount", data)(error.into()))
+}
+
+fn extend(file: &File, bytes: u64) -> io::Result<()> {
+    preallocate(file, bytes)?;
+    file.set_len(bytes)?;
+    file.sync_all()
+}
+
+fn space_of(path: &Path) -> io::Result<Space> {
+    let found = statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    Ok(Space { size: bytes(found.f_blocks), used: bytes(found.f_blocks.saturating_sub(found.f_bavail)) })
+}
+
+fn shortage(bytes: u64) -> io::Error {
+    io::Error::new(io::ErrorKind::StorageFull, format!("the disk needs {} MiB more free space", bytes >> 20))
+}

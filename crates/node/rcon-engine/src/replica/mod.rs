@@ -1,0 +1,27 @@
+//! Replicas: btrfs images that hold volumes with a standby, or the snapshots that a standby has received.
+//!
+//! | path in `replicas/` | contents |
+//! |---|---|
+//! | `<id>.img` | the image; `<id>.new` until it is formatted |
+//! | `<id>/state.json` | [`State`], inside the mounted image |
+//! | `<id>/live/<volume>` | the files of a volume, bound to its `_data`; `live` is one subvolume |
+//! | `<id>/snapshots/` | read-only snapshots of `live`, and the root directory of `btrfs receive` |
+//!
+//! The state decides what counts, so replacing it commits an operation. Whatever it does not list is a remainder, and is deleted.
+
+mod contents;
+mod image;
+mod loop_device;
+mod programs;
+mod space;
+mod state;
+mod table;
+mod transfer;
+
+pub(crate) use contents::Contents;
+pub(crate) use image::{bind, is_mounted};
+pub use programs::replica_support;
+pub(crate) use state::State;
+pub use state::{IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot};
+pub(crate) use table::{Replica, Replicas};
+pub(crate) use transfer::{receive, send};

@@ -1,0 +1,119 @@
+//! Runs `btrfs send` and `btrfs receive`.
+//!
+//! An empty piece ends a stream, and is sent only when `btrfs send` has succeeded. The exit code of `btrfs receive` is not relied on
+//! to tell that a stream was cut.
+
+use std::{io, process::Stdio};
+
+use bytes::{Bytes, BytesMut};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    process::{Child, Command},
+    sync::mpsc,
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{contents::Contents, programs, state::ReplicaSnapshot};
+use crate::{
+    archive::ArchiveInput,
+    error::EngineError,
+    limits::{REPLICA_CHECK_BYTES, REPLICA_STALL},
+};
+
+/// The capacity of a pipe.
+const PIECE_BYTES: usize = 64 << 10;
+/// How much of a program's messages is kept.
+const MESSAGE_BYTES: u64 = 4096;
+
+/// Sends a snapshot, or its difference from `parent`, without the final piece.
+pub(crate) async fn send(
+    contents: &Contents,
+    snapshot: &ReplicaSnapshot,
+    parent: Option<&ReplicaSnapshot>,
+    pieces: &mpsc::Sender<Result<Bytes, EngineError>>,
+    stopping: &CancellationToken,
+) -> Result<(), EngineError> {
+    let path = contents.snapshot(snapshot);
+    let mut command = btrfs("send")?;
+    if let Some(parent) = parent {
+        command.arg("-p").arg(contents.snapshot(parent));
+    }
+    let mut child = command.arg(&path).stdout(Stdio::piped()).spawn().map_err(EngineError::io("run", "btrfs"))?;
+    let output = child.stdout.take();
+    let copy = async move {
+        let mut output = output?;
+        loop {
+            let mut piece = BytesMut::with_capacity(PIECE_BYTES);
+            if output.read_buf(&mut piece).await.ok()? == 0 {
+                return Some(());
+            }
+            timeout(REPLICA_STALL, pieces.send(Ok(piece.freeze()))).await.ok()?.ok()?;
+        }
+    };
+    supervise(child, copy, contents, stopping).await
+}
+
+/// Writes a stream into the directory of snapshots, and grows the image meanwhile. The program can reach no other directory.
+pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopping: &CancellationToken) -> Result<(), EngineError> {
+    let mut command = btrfs("receive")?;
+    command.args(["-e", "--chroot"]).arg(contents.snapshots()).stdin(Stdio::piped());
+    let mut child = command.spawn().map_err(EngineError::io("run", "btrfs"))?;
+    let input = child.stdin.take();
+    let copy = async move {
+        let (mut input, mut unchecked) = (input?, 0);
+        loop {
+            let piece = timeout(REPLICA_STALL, pieces.recv()).await.ok()??.ok()?;
+            if piece.is_empty() {
+                return Some(());
+            }
+            if timeout(REPLICA_STALL, input.write_all(&piece)).await.ok()?.is_err() {
+                // The program has ended: with an error, or at the end command of a whole snapshot.
+                return Some(());
+            }
+            unchecked += piece.len();
+            if unchecked >= REPLICA_CHECK_BYTES {
+                let replica = contents.replica.clone();
+                // The snapshot may fit all the same.
+                let _ = rcon_spawn::blocking(move || replica.image.grow(0, 0)).await;
+                unchecked = 0;
+            }
+        }
+    };
+    supervise(child, copy, contents, stopping).await
+}
+
+fn btrfs(verb: &str) -> Result<Command, EngineError> {
+    let mut command = Command::from(programs::command("btrfs").map_err(EngineError::io("run", "btrfs"))?);
+    command.args(["--quiet", verb]).kill_on_drop(true);
+    Ok(command)
+}
+
+/// Returns when the program has ended. It is killed if `copy` returns nothing, or another operation needs the replica.
+async fn supervise(
+    mut child: Child,
+    copy: impl Future<Output = Option<()>>,
+    contents: &Contents,
+    stopping: &CancellationToken,
+) -> Result<(), EngineError> {
+    let (stderr, mut messages) = (child.stderr.take(), Vec::new());
+    let read = async {
+        let mut limited = stderr.ok_or(io::ErrorKind::BrokenPipe)?.take(MESSAGE_BYTES);
+        limited.read_to_end(&mut messages).await?;
+        tokio::io::copy(limited.get_mut(), &mut tokio::io::sink()).await
+    };
+    let wait = async {
+        let status = tokio::select! {
+            status = async { copy.await?; child.wait().await.ok() } => status,
+            () = contents.replica.contended() => None,
+            () = stopping.cancelled() => None,
+        };
+        if status.is_none() {
+            let _ = child.kill().await;
+        }
+        status
+    };
+    let (_, status) = tokio::join!(read, wait);
+    let status = status.ok_or_else(|| EngineError::replica("the stream of a snapshot was interrupted"))?;
+    programs::outcome(status, &messages).map_err(EngineError::SnapshotStream)
+}

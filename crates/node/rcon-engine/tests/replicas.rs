@@ -1,0 +1,318 @@
+//! Volumes in btrfs images, and their snapshots between two engines.
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rcon_engine::{
+    CreateRequest, Engine, EngineError, IncomingSnapshot, NetworkFiles, ReplicaInfo, ReplicaSettings, ReplicaSnapshot, VolumeContent,
+    VolumeRequest,
+};
+use rcon_types::{ContainerId, Mount};
+use tokio::sync::mpsc;
+
+use crate::support::{Host, request, within};
+
+const ID: u64 = 7;
+const SIZE: u64 = 256 << 20;
+const IMAGE: &str = "replicas/0000000000000007";
+
+/// An engine with a replica, on a disk of 1 GiB.
+struct Node {
+    engine: Engine,
+    host: Host,
+}
+
+impl Node {
+    async fn standby() -> Option<Self> {
+        let host = Host::for_replicas()?;
+        let node = Self { engine: host.engine().await, host };
+        node.engine.create_replica(ID, SIZE).await.unwrap();
+        node.set_term(1).await.unwrap();
+        Some(node)
+    }
+
+    /// With the plain volume `data`, which has the file `rows`.
+    async fn plain() -> Option<Self> {
+        let node = Self::standby().await?;
+        node.engine.create_volume(VolumeRequest { name: "data".parse().ok(), ..VolumeRequest::default() }).await.unwrap();
+        node.write("one");
+        Some(node)
+    }
+
+    /// A primary, and a standby that has its first snapshot.
+    async fn pair() -> Option<(Self, Self)> {
+        let (primary, standby) = (Self::plain().await?, Self::standby().await?);
+        primary.convert(&["data"]).await.unwrap();
+        primary.send_to(&standby, false).await.unwrap();
+        Some((primary, standby))
+    }
+
+    async fn set_term(&self, index: u64) -> Result<(), EngineError> {
+        self.engine.configure_replica(ID, ReplicaSettings { term: (1, index), size_bytes: SIZE, interval_ms: 1000 }).await
+    }
+
+    async fn convert(&self, names: &[&str]) -> Result<(), EngineError> {
+        self.engine.convert_volumes(ID, names.iter().map(|name| name.parse().unwrap()).collect()).await
+    }
+
+    async fn stream_for(&self, standby: &Self, seal: bool) -> Result<(ReplicaSnapshot, Vec<Bytes>), EngineError> {
+        let snapshot = self.engine.snapshot_replica(ID, standby.info().snapshots, seal).await?;
+        let (mut stream, mut pieces) = (self.engine.send_snapshot(ID, snapshot.clone(), standby.info().snapshots), Vec::new());
+        while let Some(piece) = stream.recv().await {
+            pieces.push(piece?);
+        }
+        Ok((snapshot, pieces))
+    }
+
+    /// Without `close`, the stream stays open after these pieces.
+    async fn receive(&self, snapshot: &ReplicaSnapshot, pieces: &[Bytes], close: bool) -> Result<(), EngineError> {
+        let (sender, stream) = mpsc::channel(pieces.len());
+        pieces.iter().for_each(|piece| sender.try_send(Ok(piece.clone())).unwrap());
+        let _open = (!close).then_some(sender);
+        let labels = [("data".to_owned(), [("owner".to_owned(), "shop".to_owned())].into())].into();
+        let incoming = IncomingSnapshot { snapshot: snapshot.clone(), size_bytes: SIZE, labels };
+        self.engine.receive_snapshot(ID, incoming, stream, Box::new(|_| true)).await
+    }
+
+    /// Returns the length of the stream.
+    async fn send_to(&self, standby: &Self, seal: bool) -> Result<usize, EngineError> {
+        let (snapshot, pieces) = self.stream_for(standby, seal).await?;
+        standby.receive(&snapshot, &pieces, true).await?;
+        self.engine.prune_replica(ID, snapshot).await?;
+        Ok(pieces.iter().map(Bytes::len).sum())
+    }
+
+    async fn promoted_rows(&self) -> String {
+        self.set_term(2).await.unwrap();
+        self.engine.promote_replica(ID).await.unwrap();
+        self.rows()
+    }
+
+    /// Runs a script in the data directory while there is no engine.
+    async fn restart(self, script: &str) -> Self {
+        let Self { engine, host } = self;
+        engine.close().await;
+        drop(engine);
+        shell(&host.data_dir(), script);
+        Self { engine: Engine::open(host.options()).await.unwrap(), host }
+    }
+
+    async fn container(&self, name: &str, mount: &str, script: &str) -> ContainerId {
+        let mounts = vec![Mount::from_volume_flag(mount).unwrap()];
+        self.engine.create(CreateRequest { mounts, ..request(name, script) }).await.unwrap().id
+    }
+
+    fn info(&self) -> ReplicaInfo {
+        self.engine.replica(ID).unwrap()
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.host.data_dir().join(path)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.path("volumes/data/_data")
+    }
+
+    fn write(&self, rows: &str) {
+        fs::write(self.data().join("rows"), rows).unwrap();
+    }
+
+    fn rows(&self) -> String {
+        fs::read_to_string(self.data().join("rows")).unwrap()
+    }
+
+    /// Writes the first mebibytes of a file in place.
+    fn fill(&self, name: &str, mebibytes: usize) {
+        let mut file = File::options().write(true).create(true).truncate(false).open(self.data().join(name)).unwrap();
+        let block = vec![1; 1 << 20];
+        (0..mebibytes).for_each(|_| file.write_all(&block).unwrap());
+        file.sync_all().unwrap();
+    }
+
+    fn fill_disk(&self) {
+        shell(&self.path(""), "fallocate -l 2G filler || true");
+    }
+
+    fn subvolumes(&self) -> usize {
+        fs::read_dir(self.path(IMAGE).join("snapshots")).unwrap().count()
+    }
+
+    fn is_plain(&self) -> bool {
+        self.data().metadata().unwrap().dev() == self.path("").metadata().unwrap().dev() && !self.path("volumes/data/replica").exists()
+    }
+}
+
+fn shell(directory: &Path, script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).env("IMAGE", IMAGE).current_dir(directory).output().unwrap();
+    assert!(output.status.success(), "{script}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+async fn eventually(what: &str, holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), wait).await.expect(what);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_keep_their_metadata_through_conversion_hand_over_and_conversion_back() {
+    let (Some(first), Some(second)) = (Node::plain().await, Node::standby().await) else { return };
+    shell(&first.data(), "ln rows link; ln -s /etc out; mknod null c 1 3; truncate -s 1M hole; chown 9:9 . rows; chmod 4750 rows");
+    first.fill("large", 4);
+    let listing = |node: &Node| shell(&node.data(), "stat -c '%a %u %y' .; stat -c '%N %f %u %h %s %y' *; cksum rows large hole");
+    let before = listing(&first);
+    first.convert(&["data", "logs"]).await.unwrap();
+    assert!(!first.is_plain() && first.send_to(&second, false).await.unwrap() > 4 << 20);
+    assert!(first.send_to(&second, true).await.unwrap() < 1 << 20);
+    assert!(first.info().sealed && fs::write(first.data().join("late"), "").is_err());
+    assert_eq!((second.promoted_rows().await, listing(&second)), ("one".to_owned(), before.clone()));
+    assert_eq!(second.engine.volume("data").unwrap().record.labels["owner"], "shop");
+
+    assert!(first.engine.discard_replica(ID).await.is_err() && second.send_to(&first, false).await.is_err());
+    for name in ["data", "logs"] {
+        first.engine.remove_volume(name, false, None).await.unwrap();
+    }
+    assert!(second.send_to(&first, false).await.unwrap() < 1 << 20, "the old primary catches up by an increment");
+
+    second.engine.revert_volumes(ID).await.unwrap();
+    second.engine.discard_replica(ID).await.unwrap();
+    assert_eq!((second.is_plain(), listing(&second), shell(&second.path("replicas"), "ls")), (true, before, String::new()));
+    assert_eq!(second.engine.volume_content("data").await.unwrap(), Some(VolumeContent::Data));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_is_cut_damaged_or_overtaken_by_a_promotion_leaves_the_last_snapshot() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    primary.write("two");
+    primary.fill("large", 2);
+    let (before, (snapshot, pieces)) = (standby.info().snapshots, primary.stream_for(&standby, false).await.unwrap());
+    let (half, whole) = (&pieces[..pieces.len() / 2], Bytes::from(pieces.concat()));
+    let damaged = [half, &[Bytes::from_static(b"noise")], &pieces[half.len()..]].concat();
+    // The last ten bytes are the end command, so this one is cut between two commands.
+    for bad in [half.to_vec(), vec![whole.slice(..whole.len() - 10)], damaged] {
+        assert!(standby.receive(&snapshot, &bad, true).await.is_err());
+        assert_eq!((standby.info().snapshots, standby.subvolumes()), (before.clone(), 1));
+    }
+    assert!(standby.receive(&ReplicaSnapshot { number: 9, ..snapshot.clone() }, &pieces, true).await.is_err());
+
+    let promote = async {
+        eventually("the stream begins", || standby.subvolumes() == 2).await;
+        standby.promoted_rows().await
+    };
+    let (received, rows) = tokio::join!(standby.receive(&snapshot, half, false), promote);
+    assert_eq!((received.is_err(), rows.as_str(), standby.subvolumes()), (true, "one", 1));
+    standby.write("three");
+    assert_eq!(standby.promoted_rows().await, "three", "a repeated promotion keeps the writes since the first");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_refuses_an_earlier_term_after_a_reboot_and_a_primary_does_not_overwrite_a_later_snapshot() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    standby.set_term(2).await.unwrap();
+    let standby = standby.restart("btrfs subvolume create $IMAGE/snapshots/9-9-9-9; umount $IMAGE").await;
+    primary.write("two");
+    assert!(primary.send_to(&standby, false).await.is_err() && standby.set_term(1).await.is_err());
+    assert_eq!((standby.subvolumes(), standby.promoted_rows().await.as_str()), (1, "one"));
+    let later = ReplicaSnapshot { number: 9, ..primary.info().snapshots.remove(0) };
+    assert!(primary.engine.snapshot_replica(ID, vec![later], false).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nested_subvolumes_make_snapshots_incomplete_and_prevent_a_hand_over() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    shell(&primary.data(), "btrfs subvolume create nested; echo kept >nested/file");
+    primary.send_to(&standby, false).await.unwrap();
+    assert!(standby.info().snapshots[0].incomplete && primary.send_to(&standby, true).await.is_err());
+    primary.write("still writable");
+    primary.engine.revert_volumes(ID).await.unwrap();
+    assert_eq!(shell(&primary.data(), "cat nested/file"), "kept\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containers_start_only_with_the_image_mounted_and_block_conversions_while_they_run() {
+    let Some(node) = Node::standby().await else { return };
+    node.convert(&["data"]).await.unwrap();
+    let id = node.container("writer", "data:/bin", "echo run >>/bin/rows; sleep 1000").await;
+    let node = node.restart("umount volumes/data/_data $IMAGE; mv $IMAGE.img away; touch $IMAGE.img").await;
+    assert_eq!(node.engine.volume_content("data").await.unwrap(), Some(VolumeContent::Lost));
+    let refused = node.engine.start(id, node.host.namespace(), NetworkFiles::default()).await.unwrap_err();
+    assert!(refused.failure().to_string().contains("is not mounted"), "{refused:?}");
+    assert!(node.info().mount_error.is_some() && node.engine.discard_replica(ID).await.is_err());
+
+    let node = node.restart("mv away $IMAGE.img").await;
+    node.host.start(&node.engine, id).await;
+    eventually("the container writes", || node.data().join("rows").exists()).await;
+    // The container keeps the file system, so a second loop device would corrupt it.
+    let node = node.restart("umount -l volumes/data/_data $IMAGE").await;
+    assert_eq!(shell(&node.path(""), "losetup -j $IMAGE.img").lines().count(), 1);
+    assert!(matches!(node.engine.revert_volumes(ID).await, Err(EngineError::VolumeInUse { .. })));
+    assert!(matches!(node.engine.snapshot_replica(ID, Vec::new(), true).await, Err(EngineError::VolumeInUse { .. })));
+    within(node.engine.remove(id, true, false)).await.unwrap();
+    assert!(node.engine.remove_volume("data", false, Some(0)).await.is_err());
+    assert_eq!(node.rows(), "run\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crash_during_a_conversion_leaves_the_files_where_the_state_says() {
+    let Some(node) = Node::plain().await else { return };
+    let copied = "btrfs subvolume create $IMAGE/live; cp -a volumes/data/_data $IMAGE/live/data; printf 7 >volumes/data/replica";
+    let node = node.restart(copied).await;
+    assert!(node.is_plain() && node.rows() == "one" && !node.path(IMAGE).join("live").exists());
+
+    let commit = r#"sed -Ei 's/"(volumes|duplicated)":\[\]/"\1":["data"]/g' $IMAGE/state.json"#;
+    let node = node.restart(&format!("{copied}; {commit}")).await;
+    assert!(!node.is_plain() && node.rows() == "one");
+    node.write("two");
+    // A promotion that has not created its volume yet, and a lost store.
+    let node = node.restart("umount volumes/data/_data; rmdir volumes/data/_data; rm -r volumes/data engine.redb").await;
+    assert_eq!(node.rows(), "two");
+    let node = node.restart("rm $IMAGE/state.json").await;
+    assert!(node.info().mount_error.is_some() && node.rows() == "two");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn images_grow_as_they_fill_and_stay_allocated() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    shell(&primary.data(), "fstrim .");
+    let allocated = || primary.path(IMAGE).with_extension("img").metadata().unwrap().blocks() * 512;
+    eventually("the image is allocated again", || allocated() >= SIZE).await;
+    primary.fill("large", 180);
+    eventually("the image grows", || primary.info().size_bytes > SIZE).await;
+    primary.fill("more", 80);
+
+    standby.fill_disk();
+    let (before, (snapshot, pieces)) = (standby.info().snapshots, primary.stream_for(&standby, false).await.unwrap());
+    assert!(standby.receive(&snapshot, &pieces, true).await.is_err());
+    assert_eq!((standby.info().snapshots, standby.subvolumes()), (before, 1));
+    fs::remove_file(standby.path("filler")).unwrap();
+    standby.receive(&snapshot, &pieces, true).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_a_full_disk_snapshots_give_way_to_writes_and_conversions_change_nothing() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    primary.fill("large", 120);
+    primary.engine.snapshot_replica(ID, Vec::new(), false).await.unwrap();
+    primary.fill_disk();
+    assert!(primary.engine.create_replica(ID + 1, SIZE).await.unwrap_err().is_disk_full());
+    assert!(primary.engine.revert_volumes(ID).await.unwrap_err().is_disk_full());
+    primary.fill("large", 70);
+    eventually("the snapshots are deleted", || primary.subvolumes() == 0).await;
+    primary.write("two");
+    fs::remove_file(primary.data().join("large")).unwrap();
+    shell(&primary.data(), "btrfs filesystem sync .");
+    eventually("their space is free", || primary.info().used_bytes < SIZE / 2).await;
+    primary.send_to(&standby, false).await.unwrap();
+    assert_eq!(standby.promoted_rows().await, "two");
+}
