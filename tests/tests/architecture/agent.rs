@@ -9,6 +9,7 @@ const LAYERS: &[&[&str]] = &[
     &["agent", "fuzzing"],
     &["api"],
     &["tasks"],
+    &["standby"],
     &["observe"],
     &["operations"],
     &["peers"],

@@ -22,7 +22,7 @@ use rcon_rpc::{
     Channel, Routes, tonic,
     v1::{
         blobs_server::BlobsServer, denial_tally_server::DenialTallyServer, diagnosis_server::DiagnosisServer,
-        node_volumes_server::NodeVolumesServer, recall_server::RecallServer,
+        node_volumes_server::NodeVolumesServer, recall_server::RecallServer, standby_server::StandbyServer,
     },
 };
 use rcon_state::State;
@@ -109,6 +109,7 @@ impl Gates {
         let ForMembers { blobs, diagnosis, volumes, containers, recall } = for_members.clone();
         let routes = self.manager.routes(&self.raft).add_service(BlobsServer::new(blobs));
         let routes = routes.add_service(DenialTallyServer::new(diagnosis.clone())).add_service(DiagnosisServer::new(diagnosis));
+        let routes = routes.add_service(StandbyServer::new(volumes.standby()));
         containers.add_to(routes).add_service(NodeVolumesServer::new(volumes)).add_service(RecallServer::new(recall))
     }
 }

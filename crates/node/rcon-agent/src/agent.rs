@@ -73,6 +73,7 @@ use crate::{
         reports::Statuses,
         withdrawals::{Scope, Withdrawal, Withdrawals},
     },
+    standby,
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
 
@@ -204,6 +205,7 @@ impl Agent {
             let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
             let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
             tasks.push(until(&stop, runner.run()));
+            tasks.push(wiring.spawn_standby(&operations, &stop));
             let routes = wiring.local_routes(&operations);
             Ok(Self {
                 ingress: wiring.networking.ingress.clone(),
@@ -308,6 +310,13 @@ impl Wiring {
             until(stop, operations.builds.clone().collect_by_disk_use(data_dir.clone(), *image_collection)),
             until(stop, operations.images.clone().collect_by_disk_use(data_dir.clone(), *image_collection)),
         ]
+    }
+
+    fn spawn_standby(&self, operations: &Operations, stop: &CancellationToken) -> JoinHandle<()> {
+        let (engine, ledger) = (self.options.engine.clone(), self.ledger.clone());
+        let receiver = standby::Receiver { engine: engine.clone(), ledger: ledger.clone() };
+        self.options.volumes.standby().fill(receiver, self.peers.members().clone());
+        until(stop, standby::run(engine, ledger, self.peers.clone(), operations.volumes.clone(), self.inventory.clone()))
     }
 
     fn operations(&self) -> Operations {

@@ -19,10 +19,11 @@ mod observe;
 pub mod operations;
 mod peers;
 pub mod session;
+mod standby;
 pub mod tasks;
 
 pub use agent::{Agent, AgentOptions};
-pub use api::{NodeContainersService, NodeVolumesService};
+pub use api::{NodeContainersService, NodeVolumesService, StandbyService};
 pub use cluster::{
     cluster_side::{self, ClusterSide, Entry, Founded},
     recall::RecallService,

@@ -213,3 +213,10 @@ pub const DENIED_FLOWS_OF_PAIR: usize = 512;
 pub const DENIED_FLOWS_IN_KERNEL: usize = 1024;
 /// The counters of denials that carry a service's name.
 pub const DENIED_SERIES: usize = 1024;
+
+/// How often what waits for an order for a replicated volume, or for a manager to give one, checks again.
+pub(crate) const REPLICA_POLL: Duration = Duration::from_millis(500);
+/// The first and the longest pause before such an order is tried again.
+pub(crate) const REPLICA_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(4));
+/// How long it may fail before that is reported: a container may still be stopping, or the standby may lack its order.
+pub(crate) const REPLICA_PATIENCE: Duration = Duration::from_secs(5);

@@ -6,6 +6,7 @@ mod conntrack;
 mod daemon;
 mod facts;
 mod judge;
+mod standby;
 
 use std::{
     ffi::OsString,
@@ -119,6 +120,7 @@ fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>, ports
         findings.push(Finding::unknown("disk", message));
     }
     findings.push(conntrack::finding());
+    findings.push(standby::finding(&config.data_dir));
     findings.push(builder::finding(config.names_builder));
     for finding in daemon.findings() {
         // The daemon warns of a firewall once for each network.

@@ -12,6 +12,7 @@ mod node_prune;
 mod node_volumes;
 mod port_forward;
 mod remote;
+mod standby;
 mod swarm;
 mod system;
 mod volumes;
@@ -32,6 +33,7 @@ use rcon_rpc::{
 
 pub use node_volumes::NodeVolumesService;
 pub use remote::NodeContainersService;
+pub use standby::StandbyService;
 
 use self::forwarding::Forwarding;
 use crate::{

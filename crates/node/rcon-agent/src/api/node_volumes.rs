@@ -10,7 +10,7 @@ use rcon_rpc::{
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::volumes::VolumesService;
+use super::{standby::StandbyService, volumes::VolumesService};
 use crate::{cluster::members::Members, operations, peers::volumes::PRIVILEGE, session::ledger::Ledger};
 
 /// This node's volumes for managers. It answers once the agent has given it the parts.
@@ -19,6 +19,7 @@ pub struct NodeVolumesService {
     parts: Arc<OnceLock<Parts>>,
     /// On the local socket, whose callers may use all volumes of this host anyway.
     is_local: bool,
+    standby: StandbyService,
 }
 
 struct Parts {
@@ -35,9 +36,15 @@ impl NodeVolumesService {
         let _ = self.parts.set(Parts { volumes: VolumesService(volumes), members, ledger });
     }
 
+    /// The service that receives the snapshots of other nodes' volumes.
+    #[must_use]
+    pub fn standby(&self) -> StandbyService {
+        self.standby.clone()
+    }
+
     /// The same service for the local socket.
     pub(super) fn on_local_socket(&self) -> Self {
-        Self { parts: self.parts.clone(), is_local: true }
+        Self { is_local: true, ..self.clone() }
     }
 
     /// The volumes, for a caller who is a manager by its certificate and by what the cluster says.

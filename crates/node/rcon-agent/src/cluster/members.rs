@@ -166,6 +166,18 @@ impl Members {
         Ok(peer)
     }
 
+    /// [`Members::admit`], but by the last list while no manager answers.
+    pub(crate) async fn admit_without_quorum<T>(&self, request: &Request<T>) -> Result<PeerIdentity, Status> {
+        let members = self.all_or_last().await;
+        if let Caller::Node(peer) = caller(request)?
+            && self.own().is_some_and(|own| own.own().cluster_id == peer.cluster_id)
+            && members.iter().any(|member| member.id == peer.node_id && member.key_digest == Some(peer.public_key_digest))
+        {
+            return Ok(peer);
+        }
+        self.admit(request).await
+    }
+
     /// The calling node, which must be a manager by its certificate and by this node's assignments. `privilege` says what for, in the error.
     ///
     /// # Errors

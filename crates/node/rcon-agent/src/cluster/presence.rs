@@ -243,6 +243,8 @@ impl Presence {
         }
         says.engine_version = self.version.to_owned();
         says.policy_support = Some(self.policy_support.current());
+        let lack = rcon_engine::replica_support().err();
+        says.standby_support = Some(v1::StandbySupport { usable: lack.is_none(), reason: lack.unwrap_or_default() });
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
         says.cdi_devices = devices::reported(&self.attributes.cdi_dirs).await?;

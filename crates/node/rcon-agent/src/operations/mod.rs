@@ -32,6 +32,7 @@ use futures::stream::BoxStream;
 use rcon_types::Failure;
 
 pub use archive::Upload;
+pub(crate) use archive::with_queue;
 pub(crate) use build::BuildParts;
 pub use build::{BuildFailure, BuildFailureCause, BuildSettings, Builds, Session, Source};
 pub(crate) use containers::tasks::SERVICE_NAME_LABEL;

@@ -30,6 +30,7 @@ use tokio::{
 use tracing::warn;
 
 use self::{journal::Journal, spares::Spares};
+use super::replica_orders::ReplicaOrders;
 use crate::{
     file::{self, Durability},
     limits,
@@ -96,6 +97,7 @@ pub struct Ledger {
     writing: Mutex<Files>,
     /// Held while `current` changes. Locked after `writing`.
     recent: Mutex<Recent>,
+    replica_orders: ReplicaOrders,
 }
 
 struct Files {
@@ -147,7 +149,16 @@ impl Ledger {
         let writing = Mutex::new(Files { journal, is_behind: set.revision != revision });
         let (current, stored) = (watch::Sender::new(set.clone()), watch::Sender::new(set));
         let (validity, volume_requests) = (watch::Sender::new(Validity::Unconfirmed), watch::Sender::new(0));
-        Ok(Self { path, current, validity, volume_requests, stored, writing, recent: Mutex::default() })
+        Ok(Self {
+            path,
+            current,
+            validity,
+            volume_requests,
+            stored,
+            writing,
+            recent: Mutex::default(),
+            replica_orders: ReplicaOrders::default(),
+        })
     }
 
     /// Read it before the set: a set is published before it is confirmed.
@@ -159,6 +170,11 @@ impl Ledger {
     /// Notes that this host is no member of a cluster, until it takes a full set again.
     pub fn revoke(&self) {
         self.validity.send_replace(Validity::Revoked);
+    }
+
+    /// The orders for replicated volumes, which are not part of the assignments.
+    pub(crate) fn replica_orders(&self) -> &ReplicaOrders {
+        &self.replica_orders
     }
 
     /// Notes that a manager waits for a report of this node's volumes, even an unchanged one.

@@ -9,6 +9,7 @@ pub mod ledger;
 pub mod link;
 pub(crate) mod manager_addresses;
 mod pacing;
+pub(crate) mod replica_orders;
 pub mod reports;
 pub mod withdrawals;
 
@@ -270,6 +271,7 @@ impl Session {
                 Some(Down::Alive(alive)) => {
                     let interval = Interval::from_wire(alive.interval_ms);
                     outbox.set_interval(interval);
+                    self.ledger.replica_orders().set_wanted(alive.wants_replica_report);
                     if alive.wants_volume_report {
                         self.ledger.request_volume_report();
                     }
@@ -341,6 +343,7 @@ impl Session {
                 seen_at: self.translated.clone(),
                 interval_ms: self.link.interval().to_wire(),
                 wants_volume_report: false,
+                wants_replica_report: false,
             })),
         }
     }

@@ -277,6 +277,9 @@ impl Worker {
             _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
         };
         (request.image, self.observed.image_warning) = (image.reference, image.warning);
+        if !self.await_replicas().await? {
+            return Ok(());
+        }
         request.mounts.extend(self.executor.secret_mounts(self.id, assigned.template.secrets()).await?);
         self.executor.operations.volumes.prepare_for(&assigned.task).await?;
         self.executor.create(self.id, request).await?;
@@ -299,8 +302,20 @@ impl Worker {
         self.executor.write_secrets(self.id, references, contents).await.map(|()| true)
     }
 
+    /// Whether this node may write to the task's replicated volumes; false if the task stopped being wanted first. A restart in place
+    /// does not ask again, since it only follows a start in the same boot.
+    async fn await_replicas(&self) -> Result<bool, Failure> {
+        let Some(assigned) = self.assigned() else { return Ok(false) };
+        let mut assignment = self.assignment.clone();
+        tokio::select! {
+            biased;
+            served = self.executor.ledger.replica_orders().until_served(&assigned.task) => served.map(|()| true),
+            _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => Ok(false),
+        }
+    }
+
     async fn start(&mut self) -> Result<(), Failure> {
-        if !self.deliver_secrets().await? {
+        if !self.deliver_secrets().await? || !self.await_replicas().await? {
             return Ok(());
         }
         if let Some(assigned) = self.assigned() {

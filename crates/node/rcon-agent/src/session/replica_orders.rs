@@ -1,0 +1,141 @@
+//! The managers' orders for the images of replicated volumes, and how far each has been carried out.
+//!
+//! They are never stored: a host that returns must not write to a volume that was promoted elsewhere meanwhile.
+
+use std::collections::BTreeMap;
+
+use rcon_proto::v1::{self, ReplicaAction};
+use rcon_types::{Failure, FailureKind};
+use tokio::{sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::REPLICA_POLL;
+
+/// The orders by the id of their image.
+#[derive(Default)]
+pub(crate) struct ReplicaOrders {
+    entries: watch::Sender<BTreeMap<u64, Progress>>,
+    /// Whether a manager or a task waits for this node to ask for orders.
+    wanted: watch::Sender<bool>,
+}
+
+/// One order.
+#[derive(Clone, Default)]
+pub(crate) struct Progress {
+    pub(crate) order: v1::ReplicaOrder,
+    /// Cancelled when the order is replaced or withdrawn.
+    pub(crate) superseded: CancellationToken,
+    /// It has been carried out. With SERVE, that does not include sending.
+    pub(crate) done: bool,
+    pub(crate) failure: Option<Failure>,
+    /// The volumes that were in the image at the last change.
+    pub(crate) volumes: Vec<String>,
+}
+
+impl ReplicaOrders {
+    pub(crate) fn watch(&self) -> watch::Receiver<BTreeMap<u64, Progress>> {
+        self.entries.subscribe()
+    }
+
+    pub(crate) fn get(&self, id: u64) -> Option<Progress> {
+        self.entries.borrow().get(&id).cloned()
+    }
+
+    pub(crate) fn wanted(&self) -> watch::Receiver<bool> {
+        self.wanted.subscribe()
+    }
+
+    pub(crate) fn set_wanted(&self, wanted: bool) {
+        self.wanted.send_if_modified(|old| std::mem::replace(old, wanted) != wanted);
+    }
+
+    /// Takes the complete list of orders. An unchanged one keeps its progress.
+    pub(crate) fn replace(&self, orders: Vec<v1::ReplicaOrder>) {
+        let essentials = |mut order: v1::ReplicaOrder| {
+            let replication = order.replication.as_mut()?;
+            // These are no reason to end a stream.
+            replication.former_ids.clear();
+            replication.failure.clear();
+            let id = replication.id;
+            Some((id, order))
+        };
+        let orders: BTreeMap<_, _> = orders.into_iter().filter_map(essentials).collect();
+        self.entries.send_if_modified(|entries| {
+            let before = entries.len();
+            entries.iter().filter(|(id, entry)| orders.get(*id) != Some(&entry.order)).for_each(|(_, entry)| entry.superseded.cancel());
+            entries.retain(|_, entry| !entry.superseded.is_cancelled());
+            let is_changed = entries.len() != before || entries.len() != orders.len();
+            for (id, order) in orders {
+                entries.entry(id).or_insert_with(|| Progress { order, ..Progress::default() });
+            }
+            is_changed
+        });
+    }
+
+    /// Stores progress unless its order was superseded, and has the images reported.
+    pub(crate) fn update(&self, id: u64, progress: Progress) {
+        self.entries.send_modify(|entries| {
+            if !progress.superseded.is_cancelled() {
+                entries.insert(id, progress);
+            }
+        });
+    }
+
+    /// Has the images reported.
+    pub(crate) fn report(&self) {
+        self.entries.send_modify(|_| {});
+    }
+
+    /// Returns when this node is the primary of a task's replicated volumes, and they are writable.
+    pub(crate) async fn until_served(&self, task: &v1::Task) -> Result<(), Failure> {
+        let mut entries = self.watch();
+        for volume in &task.volumes {
+            while volume.replicated && !is_served(&entries.borrow_and_update(), &volume.name)? {
+                self.set_wanted(true);
+                let _ = timeout(REPLICA_POLL, entries.changed()).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_served(entries: &BTreeMap<u64, Progress>, name: &String) -> Result<bool, Failure> {
+    for entry in entries.values().filter(|entry| entry.order.replication.as_ref().is_some_and(|own| own.volumes.contains(name))) {
+        match (entry.order.action(), &entry.failure) {
+            (ReplicaAction::Serve, _) if entry.done && entry.volumes.contains(name) => return Ok(true),
+            (ReplicaAction::Serve, _) if entry.done => {
+                return Err(Failure::new(FailureKind::NotFound, format!("volume `{name}` is missing in its image on this node")));
+            }
+            (ReplicaAction::Serve | ReplicaAction::Convert, Some(failure)) => {
+                return Err(failure.clone().during(format!("could not prepare the replicated volume `{name}`")));
+            }
+            _ => {}
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_is_served_only_while_the_order_that_was_carried_out_is_current() {
+        let (orders, name) = (ReplicaOrders::default(), "data".to_owned());
+        let replication = v1::Replication { id: 7, volumes: vec![name.clone()], ..Default::default() };
+        let give = |action: ReplicaAction| {
+            orders.replace(vec![v1::ReplicaOrder { action: action.into(), replication: Some(replication.clone()) }]);
+        };
+        let served = || is_served(&orders.entries.borrow(), &name).unwrap();
+        give(ReplicaAction::Serve);
+        assert!(!served());
+        let done = Progress { done: true, volumes: vec![name.clone()], ..orders.get(7).unwrap() };
+        orders.update(7, done.clone());
+        give(ReplicaAction::Serve);
+        assert!(served());
+        give(ReplicaAction::HandOver);
+        give(ReplicaAction::Serve);
+        orders.update(7, done);
+        assert!(!served());
+    }
+}

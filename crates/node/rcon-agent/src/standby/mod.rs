@@ -1,0 +1,46 @@
+//! Volumes with a standby: reports this node's images, carries out the managers' orders, and sends and receives snapshots.
+//!
+//! The managers decide which node is the primary. The rules by which a node refuses an order are in `rcon_proto::replication`.
+
+mod receiver;
+mod reports;
+mod sender;
+mod wire;
+mod worker;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use rcon_engine::Engine;
+
+pub(crate) use self::receiver::Receiver;
+use self::worker::Worker;
+use crate::{cluster::volume_inventory::VolumeInventory, operations::Volumes, peers::client::Peers, session::ledger::Ledger};
+
+/// Follows the managers' orders, for ever.
+pub(crate) async fn run(engine: Engine, ledger: Arc<Ledger>, peers: Peers, volumes: Volumes, inventory: VolumeInventory) {
+    let worker = Worker { volumes: volumes.ignoring_finished_tasks(ledger.clone()), engine, ledger, peers, inventory };
+    tokio::join!(Box::pin(reports::run(&worker.engine, &worker.ledger, worker.peers.members())), dispatch(&worker));
+}
+
+/// Carries out each image's orders one after the other, so that no step of an old order follows one of its successor.
+async fn dispatch(worker: &Worker) {
+    let (mut entries, mut busy, mut running) = (worker.ledger.replica_orders().watch(), BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        for (id, progress) in entries.borrow_and_update().iter() {
+            if busy.insert(*id) {
+                let (id, progress) = (*id, progress.clone());
+                running.push(rcon_spawn::boxed(async move {
+                    worker.follow(id, progress).await;
+                    id
+                }));
+            }
+        }
+        tokio::select! {
+            Some(id) = running.next() => {
+                busy.remove(&id);
+            }
+            _ = entries.changed() => {}
+        }
+    }
+}

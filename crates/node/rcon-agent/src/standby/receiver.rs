@@ -1,0 +1,51 @@
+//! The standby's side of the stream.
+
+use std::sync::Arc;
+
+use rcon_engine::{Engine, IncomingSnapshot, ReplicaInfo};
+use rcon_proto::v1::{self, ReplicaAction};
+use rcon_types::{Failure, FailureKind, NodeId};
+
+use super::wire;
+use crate::{
+    operations::{Upload, with_queue},
+    session::{ledger::Ledger, replica_orders::Progress},
+};
+
+/// Stores the snapshots of the images whose standby this node is.
+pub(crate) struct Receiver {
+    pub(crate) engine: Engine,
+    pub(crate) ledger: Arc<Ledger>,
+}
+
+impl Receiver {
+    pub(crate) fn snapshots(&self, id: u64, caller: NodeId) -> Result<Vec<v1::ReplicaSnapshot>, Failure> {
+        self.admit(id, caller)?;
+        Ok(self.engine.replica(id).unwrap_or_default().snapshots.iter().map(wire::snapshot).collect())
+    }
+
+    pub(crate) async fn receive(&self, head: v1::StandbyHead, caller: NodeId, upload: Upload) -> Result<(), Failure> {
+        let v1::StandbyHead { id, snapshot, size_bytes, labels } = head;
+        let (Progress { order, superseded, .. }, snapshot) = (self.admit(id, caller)?, snapshot.unwrap_or_default());
+        let labels = labels.into_iter().map(|(name, own)| (name, own.labels)).collect();
+        let incoming = IncomingSnapshot { snapshot: wire::parse_snapshot(&snapshot)?, size_bytes, labels };
+        let accepts: Box<dyn Fn(&ReplicaInfo) -> bool + Send + Sync> =
+            Box::new(move |info| !superseded.is_cancelled() && order.accepts_stream(&wire::status(id, info), caller, &snapshot));
+        with_queue(upload, |stream| self.engine.receive_snapshot(id, incoming, stream, accepts)).await?;
+        self.ledger.replica_orders().report();
+        Ok(())
+    }
+
+    /// The order by which this node is the caller's standby, once it has been carried out.
+    fn admit(&self, id: u64, caller: NodeId) -> Result<Progress, Failure> {
+        let is_for_caller = |entry: &Progress| {
+            let primary = entry.order.replication.as_ref().and_then(v1::Replication::primary);
+            entry.order.action() == ReplicaAction::Receive && primary == Some(caller)
+        };
+        match self.ledger.replica_orders().get(id).filter(is_for_caller) {
+            None => Err(Failure::new(FailureKind::PermissionDenied, "the node has no order to receive this node's snapshots")),
+            Some(entry) if entry.done => Ok(entry),
+            Some(entry) => Err(entry.failure.unwrap_or_else(|| Failure::new(FailureKind::Unavailable, "its image is not ready yet"))),
+        }
+    }
+}

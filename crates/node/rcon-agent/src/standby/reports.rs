@@ -1,0 +1,103 @@
+//! Reports the images to the managers, whose answer is the orders. A node without images, orders or waiting tasks makes no call.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_engine::{Engine, ReplicaInfo};
+use rcon_proto::{
+    replication::{MAX_ERROR_BYTES, MAX_REPLICAS},
+    v1::{self, ReplicaAction},
+};
+use tokio::time::sleep;
+use tracing::debug;
+
+use super::wire;
+use crate::{
+    cluster::members::Members,
+    limits::REPLICA_POLL,
+    session::{
+        ledger::{Ledger, Validity},
+        replica_orders::Progress,
+    },
+};
+
+pub(super) async fn run(engine: &Engine, ledger: &Ledger, members: &Members) {
+    let orders = ledger.replica_orders();
+    let (mut entries, mut wanted, validity) = (orders.watch(), orders.wanted(), ledger.validity());
+    // `has_reported`: the managers may still list an image of this node.
+    let (mut fingerprint, mut has_reported) = (0, false);
+    loop {
+        // Before the images: what is reported as done must show in them.
+        let progress = entries.borrow_and_update().clone();
+        let replicas = statuses(&engine.replicas(), &progress);
+        let (is_wanted, has_images) = (*wanted.borrow_and_update(), !replicas.is_empty());
+        if !is_wanted && !has_images && !has_reported && progress.is_empty() {
+            fingerprint = 0;
+            let _ = wanted.changed().await;
+            continue;
+        }
+        let is_outside = *validity.borrow() == Validity::Revoked;
+        if is_outside {
+            (fingerprint, has_reported) = (0, false);
+            orders.replace(Vec::new());
+            orders.set_wanted(false);
+            discard_emptied(engine).await;
+        }
+        let Some(view) = members.view().filter(|_| !is_outside) else {
+            sleep(REPLICA_POLL).await;
+            continue;
+        };
+        has_reported |= has_images;
+        let asked = v1::SyncReplicasRequest { replicas, fingerprint };
+        let call =
+            view.link.ask("about replicated volumes", asked, |mut manager, request| async move { manager.sync_replicas(request).await });
+        // The call after a dropped one is answered at once, and is not dropped: frequent changes must not keep orders away.
+        let answer = tokio::select! {
+            answer = Box::pin(call) => Some(answer),
+            _ = entries.changed(), if fingerprint != 0 => None,
+        };
+        fingerprint = 0;
+        match answer {
+            Some(Ok(answer)) => {
+                (fingerprint, has_reported) = (answer.fingerprint, has_images);
+                orders.replace(answer.orders);
+            }
+            Some(Err(failure)) => {
+                debug!(%failure, "could not report the replicated volumes");
+                sleep(REPLICA_POLL).await;
+            }
+            None => {}
+        }
+    }
+}
+
+/// Outside a cluster, an image goes with its last volume. That of a standby stays, as it may be the last copy.
+async fn discard_emptied(engine: &Engine) {
+    for (id, info) in engine.replicas() {
+        if info.emptied
+            && let Err(error) = engine.discard_replica(id).await
+        {
+            debug!(error = %error.failure(), "could not delete an image without volumes");
+        }
+    }
+}
+
+fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progress>) -> Vec<v1::ReplicaStatus> {
+    let failed = progress.iter().filter(|(_, entry)| entry.failure.is_some()).map(|(id, _)| id);
+    let ids: BTreeSet<&u64> = images.keys().chain(failed).collect();
+    let status = |id: &u64| {
+        let (info, entry) = (images.get(id).cloned().unwrap_or_default(), progress.get(id).cloned().unwrap_or_default());
+        let (image, action) = (wire::status(*id, &info), entry.order.action());
+        // An error makes the leader abandon the other actions, so these report only their own.
+        let condition = match action {
+            ReplicaAction::Serve => info.mount_error.or(info.space_error),
+            ReplicaAction::Receive | ReplicaAction::Wait => info.mount_error,
+            _ => None,
+        };
+        let failure = entry.failure.map(|failure| [vec![failure.message], failure.causes].concat().join(": "));
+        let mut error = failure.or(condition).unwrap_or_default();
+        error.truncate((0..=MAX_ERROR_BYTES).rfind(|length| error.is_char_boundary(*length)).unwrap_or(0));
+        let step = entry.order.replication.and_then(|replication| replication.step);
+        v1::ReplicaStatus { step, action: action.into(), done: entry.done, error, ..image }
+    };
+    ids.into_iter().take(MAX_REPLICAS).map(status).collect()
+}

@@ -1,0 +1,104 @@
+//! The primary's side of the stream.
+
+use rcon_engine::{ArchiveOutput, Engine, ReplicaSnapshot};
+use rcon_proto::v1::{self, standby_piece::Part};
+use rcon_rpc::{Channel, status_to_failure, tonic::Request, v1::standby_client::StandbyClient};
+use rcon_types::{Failure, FailureKind, VolumeName};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+
+use super::wire;
+use crate::{cluster::members::Member, peers::client::Peers};
+
+/// Pieces that may wait for the connection.
+const PIECES: usize = 8;
+/// After so many increments that btrfs could not transfer, one attempt sends everything.
+const FAILED_INCREMENTS: u32 = 3;
+
+/// Sends the snapshots of one order.
+pub(super) struct Sender<'a> {
+    engine: &'a Engine,
+    peers: &'a Peers,
+    replication: &'a v1::Replication,
+    superseded: &'a CancellationToken,
+    failed_increments: u32,
+}
+
+impl<'a> Sender<'a> {
+    pub(super) fn new(engine: &'a Engine, peers: &'a Peers, replication: &'a v1::Replication, superseded: &'a CancellationToken) -> Self {
+        Self { engine, peers, replication, superseded, failed_increments: 0 }
+    }
+
+    /// Takes a snapshot, and returns when the standby has it on disk. It takes none while the standby does not answer.
+    pub(super) async fn send(&mut self, seal: bool) -> Result<(), Failure> {
+        let id = self.replication.id;
+        let (client, mut at_standby) = self.cancellable(Box::pin(self.connect())).await?;
+        let snapshot = self.engine.snapshot_replica(id, at_standby.clone(), seal).await?;
+        if !at_standby.contains(&snapshot) {
+            if self.failed_increments >= FAILED_INCREMENTS {
+                self.failed_increments = 0;
+                at_standby.clear();
+            }
+            let stream = self.engine.send_snapshot(id, snapshot.clone(), at_standby);
+            let sent = self.cancellable(Box::pin(transfer(client, self.head(&snapshot), stream))).await;
+            // The kind of `EngineError::SnapshotStream`, on either node.
+            self.failed_increments += u32::from(sent.as_ref().is_err_and(|failure| failure.kind == FailureKind::InvalidArgument));
+            sent?;
+        }
+        self.failed_increments = 0;
+        Ok(self.engine.prune_replica(id, snapshot).await?)
+    }
+
+    async fn cancellable<T>(&self, work: rcon_spawn::BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {
+        let outcome = self.superseded.run_until_cancelled(work).await;
+        let outcome = outcome.unwrap_or_else(|| Err(Failure::new(FailureKind::Unavailable, "the order has changed")));
+        outcome.map_err(|failure| failure.during("could not send a snapshot to the standby"))
+    }
+
+    /// A connection of this image's own, and the standby's snapshots. The last list of members serves while there is no quorum.
+    async fn connect(&self) -> Result<(StandbyClient<Channel>, Vec<ReplicaSnapshot>), Failure> {
+        let (id, members) = (self.replication.id, self.peers.members());
+        let mut standby = self.standby_among(&members.all_or_last().await);
+        if standby.is_none() {
+            standby = self.standby_among(&members.refreshed().await);
+        }
+        let standby = standby.ok_or_else(|| Failure::new(FailureKind::Unavailable, "it is not in the list of members"))?;
+        let mut client = StandbyClient::new(self.peers.numbered_channel(&standby, id)?);
+        let listed = client.list_snapshots(v1::ListStandbySnapshotsRequest { id }).await.map_err(status_to_failure)?.into_inner();
+        Ok((client, listed.snapshots.iter().map(wire::parse_snapshot).collect::<Result<_, _>>()?))
+    }
+
+    fn standby_among(&self, members: &[Member]) -> Option<Member> {
+        members.iter().find(|member| Some(member.id) == self.replication.standby()).cloned()
+    }
+
+    fn head(&self, snapshot: &ReplicaSnapshot) -> v1::StandbyHead {
+        let labels = |name: &VolumeName| {
+            Some((name.to_string(), v1::StandbyLabels { labels: self.engine.volume(name.as_str()).ok()?.record.labels }))
+        };
+        v1::StandbyHead {
+            id: self.replication.id,
+            snapshot: Some(wire::snapshot(snapshot)),
+            size_bytes: self.engine.replica(self.replication.id).unwrap_or_default().size_bytes,
+            labels: snapshot.volumes.iter().filter_map(labels).collect(),
+        }
+    }
+}
+
+async fn transfer(mut client: StandbyClient<Channel>, head: v1::StandbyHead, mut stream: ArchiveOutput) -> Result<(), Failure> {
+    let (sender, pieces) = mpsc::channel(PIECES);
+    let feed = async move {
+        let mut part = Part::Head(head);
+        // If nobody listens, the answer says why.
+        while sender.send(v1::StandbyPiece { part: Some(part) }).await.is_ok() {
+            let Some(data) = stream.recv().await.transpose()? else { break };
+            part = if data.is_empty() { Part::Complete(true) } else { Part::Data(data) };
+        }
+        Ok::<(), Failure>(())
+    };
+    tokio::select! {
+        Err(failure) = feed => Err(failure),
+        answer = client.receive_snapshot(Request::new(ReceiverStream::new(pieces))) => answer.map(drop).map_err(status_to_failure),
+    }
+}

@@ -1,0 +1,111 @@
+//! Carries out one order. Each action can be repeated, and only waits and streams are cancelled.
+
+use std::{sync::Arc, time::Duration};
+
+use rcon_engine::{Engine, ReplicaInfo};
+use rcon_proto::v1::{self, ReplicaAction};
+use rcon_types::{Backoff, Failure, FailureKind};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use super::{sender::Sender, wire};
+use crate::{
+    cluster::volume_inventory::VolumeInventory,
+    limits::{REPLICA_PATIENCE, REPLICA_POLL, REPLICA_RETRY},
+    operations::Volumes,
+    peers::client::Peers,
+    session::{ledger::Ledger, replica_orders::Progress},
+};
+
+pub(super) struct Worker {
+    pub(super) engine: Engine,
+    pub(super) ledger: Arc<Ledger>,
+    pub(super) peers: Peers,
+    /// They remove the containers of finished tasks with a volume.
+    pub(super) volumes: Volumes,
+    pub(super) inventory: VolumeInventory,
+}
+
+impl Worker {
+    /// Returns when the order is superseded.
+    pub(super) async fn follow(&self, id: u64, mut progress: Progress) {
+        let (action, superseded) = (progress.order.action(), progress.superseded.clone());
+        let replication = progress.order.replication.clone().unwrap_or_default();
+        let interval = Duration::from_millis(wire::parse_settings(&replication).interval_ms).max(REPLICA_POLL);
+        let mut sender = Sender::new(&self.engine, &self.peers, &replication, &superseded);
+        let (mut backoff, mut failing_since) = (Backoff::new(REPLICA_RETRY.0, REPLICA_RETRY.1), None);
+        while !superseded.is_cancelled() {
+            let (begun, was_done) = (Instant::now(), progress.done);
+            let outcome = match action {
+                _ if !was_done => Box::pin(self.apply(&progress.order, &replication, &mut sender)).await,
+                ReplicaAction::Serve if replication.standby().is_none() => Ok(()),
+                ReplicaAction::Serve => Box::pin(sender.send(false)).await,
+                ReplicaAction::Receive => {
+                    superseded.run_until_cancelled(sleep(REPLICA_POLL)).await;
+                    // An operator may delete a damaged image.
+                    progress.done = self.engine.replica(id).is_some();
+                    continue;
+                }
+                _ => return superseded.cancelled().await,
+            };
+            let pause = match outcome {
+                Ok(()) => {
+                    if !was_done || progress.failure.is_some() {
+                        info!(volumes = ?replication.volumes, ?action, "carried out an order for replicated volumes");
+                    }
+                    (progress.done, progress.failure, failing_since) = (true, None, None);
+                    backoff.reset();
+                    if was_done { interval.saturating_sub(begun.elapsed()) } else { Duration::ZERO }
+                }
+                Err(failure) => {
+                    let is_lasting = failing_since.get_or_insert(begun).elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
+                    if is_lasting && progress.failure.is_none() {
+                        warn!(volumes = ?replication.volumes, ?action, %failure, "an order for replicated volumes keeps failing");
+                    } else {
+                        debug!(volumes = ?replication.volumes, ?action, %failure, "an order for replicated volumes has failed");
+                    }
+                    progress.failure = is_lasting.then_some(failure);
+                    backoff.advance()
+                }
+            };
+            progress.volumes = wire::status(id, &self.engine.replica(id).unwrap_or_default()).live_volumes;
+            self.ledger.replica_orders().update(id, progress.clone());
+            superseded.run_until_cancelled(sleep(pause)).await;
+        }
+    }
+
+    async fn apply(&self, order: &v1::ReplicaOrder, replication: &v1::Replication, sender: &mut Sender<'_>) -> Result<(), Failure> {
+        let (engine, id, action) = (&self.engine, replication.id, order.action());
+        let info = match engine.replica(id) {
+            // These also apply to an image that cannot be mounted.
+            Some(last) if matches!(action, ReplicaAction::Wait | ReplicaAction::Discard) => engine.read_replica(id).await.unwrap_or(last),
+            Some(_) => engine.read_replica(id).await?,
+            None => ReplicaInfo::default(),
+        };
+        order.check(&wire::status(id, &info)).map_err(|why| Failure::new(FailureKind::FailedPrecondition, why))?;
+        let settings = wire::parse_settings(replication);
+        match action {
+            ReplicaAction::Wait => return Ok(()),
+            ReplicaAction::Discard => return Ok(engine.discard_replica(id).await?),
+            ReplicaAction::Convert | ReplicaAction::Receive => engine.create_replica(id, settings.size_bytes).await?,
+            _ => {}
+        }
+        if action == ReplicaAction::Receive {
+            // The check has shown that they are equal to the snapshot that was handed over, which stays.
+            for name in &info.volumes {
+                Box::pin(self.volumes.remove(v1::RemoveVolumeRequest { volume: name.to_string(), ..Default::default() })).await?;
+            }
+        }
+        engine.configure_replica(id, settings).await?;
+        match action {
+            ReplicaAction::Convert => engine.convert_volumes(id, wire::parse_names(&replication.volumes)?).await?,
+            ReplicaAction::Promote => engine.promote_replica(id).await?,
+            ReplicaAction::Revert => engine.revert_volumes(id).await?,
+            ReplicaAction::Serve => return Ok(engine.unseal_replica(id).await?),
+            ReplicaAction::HandOver => return Box::pin(sender.send(true)).await,
+            ReplicaAction::Receive | ReplicaAction::Wait | ReplicaAction::Discard => return Ok(()),
+        }
+        self.inventory.publish().await;
+        Ok(())
+    }
+}
