@@ -15,7 +15,7 @@ use rcon_rpc::{
     v1::{
         blobs_client::BlobsClient, containers_client::ContainersClient, monitoring_client::MonitoringClient,
         node_volumes_client::NodeVolumesClient, raft_client::RaftClient, recall_client::RecallClient,
-        reverse_dial_client::ReverseDialClient,
+        reverse_dial_client::ReverseDialClient, standby_client::StandbyClient,
     },
 };
 use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can, older_build};
@@ -32,6 +32,7 @@ fn admitted_to(cluster: &Cluster, identity: &Arc<Identity>) -> Vec<&'static str>
         [
             ("blobs", BlobsClient::new(channel.clone()).has(v1::BlobReference { digest: vec![0; 32].into() }).await.err()),
             ("volumes", NodeVolumesClient::new(channel.clone()).list(v1::ListVolumesRequest::default()).await.err()),
+            ("standby", StandbyClient::new(channel.clone()).list_snapshots(v1::ListStandbySnapshotsRequest::default()).await.err()),
             ("containers", ContainersClient::new(channel.clone()).list(v1::ListContainersRequest::default()).await.err()),
             ("monitoring", MonitoringClient::new(channel.clone()).sample(v1::SampleRequest::default()).await.err()),
             ("raft", RaftClient::new(channel).read_index(v1::ReadIndexRequest::default()).await.err()),

@@ -62,7 +62,7 @@ impl Image {
             })?;
             sync_directory(&self.directory.join(".."))
         };
-        create().inspect_err(|_| drop(fs::remove_file(&new))).map_err(EngineError::io("create the image", &self.file))
+        create().map_err(EngineError::io("create the image", &self.file))
     }
 
     /// Mounts it, unless it is mounted.
