@@ -1,6 +1,7 @@
 //! Alerts and the heartbeat URL, against receivers in the lab.
 
 mod receiver;
+mod standby;
 
 use anyhow::ensure;
 use rcon_lab::{DataDisk, HostOptions};

@@ -1,7 +1,7 @@
 //! The states of copies on the page of volumes.
 
 use anyhow::ensure;
-use rcon_tests::{Cluster, IMAGE, Laptop, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, Laptop, Standby, eventually, machine_can};
 
 use super::{Browser, Dashboard, SITE};
 
@@ -44,5 +44,26 @@ fn the_page_tells_claimed_missing_obsolete_and_unused_copies_apart() {
     for (tone, row) in [("plain", "ah1claimeda.1"), ("bad", "bh1missingb.1"), ("warn", "ch1obsolete"), ("plain", "dh1unusedformerly d.1")] {
         browser.see(&format!("tbody tr:has(.status.{tone})"), row);
     }
+    dashboard.stop();
+}
+
+#[test]
+fn the_page_shows_the_recovery_point_of_a_standby() {
+    if !machine_can() || !Browser::is_installed() || !Standby::is_supported() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
+    let h1 = cluster.rconctl("h1");
+    let mount = "src=rows,dst=/rows,volume-label=rcon.standby=1,volume-label=rcon.standby.size=256M";
+    h1.line(&format!("service create -d --name db --mount {mount} --no-resolve-image --init {IMAGE} sleep 1000")).unwrap();
+    h1.wait_for_standby("rows", 0);
+
+    let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
+    let (dashboard, browser) = (Dashboard::start(&laptop), Browser::start(&cluster.lab, &laptop));
+    browser.open(&dashboard.address(0));
+    browser.see(".meter.disk", "B free");
+    browser.open(&format!("{SITE}/#/volumes"));
+    browser.see("tbody tr:has(.status.good)", "behindRecovery point: ");
     dashboard.stop();
 }

@@ -102,7 +102,7 @@ impl Daemon {
         let alerts = unless_too_old(AlertsClient::new(self.channel()).get(v1::GetAlertsRequest {}).await.map(Response::into_inner))?;
         let listed =
             unless_too_old(collect(ServicesClient::new(self.channel()).list_volumes(v1::ListRecordedVolumesRequest::default())).await)?;
-        let standbys = listed.volumes.into_iter().filter_map(|volume| volume.replication).collect();
+        let standbys = listed.volumes.into_iter().filter(|volume| !volume.is_standby).filter_map(|volume| volume.replication).collect();
         Ok(Safeguards::new(cluster.as_ref(), standbys, alerts, rcon_clock::now_ms()))
     }
 

@@ -276,6 +276,7 @@ interface Messages {
   links: Links;
   volumes: Volumes;
   disk: Disk;
+  deploys: Deploy[];
 }
 
 // Types of the page itself.

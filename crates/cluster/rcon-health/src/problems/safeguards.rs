@@ -35,11 +35,10 @@ fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
     let (volume, primary) = (view.volumes.first().map_or("", String::as_str), view.primary.as_str());
     let lacks_node = if view.standby.is_empty() { !down.is_empty() } else { down.contains(view.standby.as_str()) };
     let (severity, condition) = match view.phase() {
-        v1::ReplicationPhase::Ended => (Warning, "has a leftover standby"),
         phase if phase != v1::ReplicationPhase::Active || down.contains(primary) => (Error, "is unavailable"),
         _ if view.standby.is_empty() => (Warning, "has no standby"),
         _ if view.incomplete => (Warning, "has an incomplete standby"),
-        _ => (Warning, "has no up-to-date standby"),
+        _ => (Warning, "has a replication problem"),
     };
     Problem {
         subject: format!("standby {volume} {primary}"),

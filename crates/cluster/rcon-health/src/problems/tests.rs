@@ -287,7 +287,7 @@ fn a_troubled_standby_is_one_problem_which_a_lost_node_explains() {
     };
     let views = [("a", "h2", false, "x"), ("b", "h3", true, "x"), ("a", "h2", false, "x"), ("c", "", false, "x"), ("d", "h2", false, "")];
     let mut cluster = Cluster { safeguards: Safeguards::new(None, views.map(view).to_vec(), Default::default(), NOW_MS), ..healthy() };
-    let titles = ["Volume a on h1 has no up-to-date standby", "Volume b on h1 has an incomplete standby", "Volume c on h1 has no standby"];
+    let titles = ["Volume a on h1 has a replication problem", "Volume b on h1 has an incomplete standby", "Volume c on h1 has no standby"];
     expect(&cluster, &Usage::default(), &titles.map(|title| (title, "")));
     cluster.nodes[1].down = true;
     let own = for_alerts(&cluster, NOW_MS).into_iter().filter(|problem| !problem.follows_node_loss);

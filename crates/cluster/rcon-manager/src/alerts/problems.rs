@@ -28,7 +28,7 @@ pub(crate) async fn find(shared: &Arc<Shared>) -> Result<Vec<Problem>, Failure> 
     let nodes = nodes::list(shared, true).await?.nodes;
     // An alert that arrives would disprove that alerts fail.
     let alerts = v1::AlertStatus { alert_error: String::new(), ..rcon_alerts::settings::status(&super::stored(&state)) };
-    let safeguards = Safeguards::new(state.cluster(), Vec::new(), alerts, now_ms());
+    let safeguards = Safeguards::new(state.cluster(), crate::replication::views(shared, &state), alerts, now_ms());
     let snapshot = state.clone();
     let (cluster, mut unsettled, mut routes) = views::off_runtime(move || read(&snapshot, &nodes)).await?;
     tasks::add_reported_statuses(shared, &state, &mut unsettled).await;
