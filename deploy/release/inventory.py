@@ -41,7 +41,7 @@ class Inventory:
         self.users_of_text = defaultdict(set)
 
     def add(self, kind, name, version, expression, texts, parent=ROOT):
-        if not (expression and texts):
+        if not texts:
             sys.exit(f"error: found no licence for {name} {version}; add its text to a copy in vendor/, or use another library")
         purl = f"pkg:{kind}/{name}@{quote(version)}"
         component = {"type": "library", "bom-ref": purl, "purl": purl, "name": name, "version": version}
@@ -65,7 +65,7 @@ class Inventory:
             if crate["id"] in metadata["workspace_members"]:
                 parents.append(ROOT)
                 continue
-            expression = re.sub(r"\s*/\s*", " OR ", crate["license"] or "")
+            expression = re.sub(r"\s*/\s*", " OR ", crate["license"] or f"LicenseRef-{name}")
             if crate["id"] not in texts:
                 texts[crate["id"]] = crate_texts(crate, expression)
             parents.append(self.add("cargo", name, version, expression, texts[crate["id"]], parents[-1]))
@@ -115,7 +115,8 @@ def crate_texts(crate, expression):
     files = Path(crate["manifest_path"]).parent.rglob("*")
     if texts := [read(path) for path in files if LICENSE_FILE.match(path.name) and path.is_file()]:
         return texts
-    places = [place for name in sorted(expression.split(" OR ")) for place in (rust_documents() / f"licenses/{name}.txt", Path("/usr/share/common-licenses", name))]
+    patterns = [f"{rust_documents()}/licenses/%s.txt", "/usr/share/common-licenses/%s"]
+    places = [Path(pattern % name) for name in sorted(expression.split(" OR ")) for pattern in patterns]
     authors = ", ".join(crate["authors"]) or f"the authors of {crate['name']}"
     return [f"By {authors}.\n\n{read(path)}" for path in places if path.is_file()][:1]
 
