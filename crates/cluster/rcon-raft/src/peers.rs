@@ -15,9 +15,6 @@ use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 
 use crate::{applied::Applied, types::ManagerNode};
 
-/// After this silence the connection for entries is pinged. Heartbeats and votes, which decide a failover, use the other one.
-const BULK_KEEPALIVE: Duration = Duration::from_secs(1);
-
 /// Connections to the other managers, kept for as long as the process lives.
 pub(crate) struct Peers {
     identity: Arc<Identity>,
@@ -131,7 +128,8 @@ impl Peers {
         }
         let connect = |keepalive| rcon_rpc::connect_any(&addresses, &self.identity, Some(peer.node.node_id), keepalive);
         let prompt = connect(Keepalive::default())?;
-        let bulk = connect(Keepalive { idle: BULK_KEEPALIVE, ..Keepalive::default() })?;
+        // With fewer pings, a follower would get no entries after a short partition until TCP's retransmission at 3 s.
+        let bulk = connect(Keepalive::default())?;
         // Every follower has one to the leader, which would answer three pings a second on each.
         let requests = connect(Keepalive { while_unused: false, ..Keepalive::default() })?;
         Ok(lines.insert(Lines { preferred: listed.swap_remove(0), addresses, prompt, bulk, requests }).clone())
