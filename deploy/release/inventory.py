@@ -20,6 +20,8 @@ DASHBOARD = Path("crates/clients/rcon-dashboard")
 # Debian's packages whose static libraries are in rcon-shim.
 STATIC = {"libc6-dev": "LGPL-2.1-or-later", "libseccomp-dev": "LGPL-2.1-only"}
 ROOT = "rcon"
+SOURCES = """The programs contain the components below. Their source code is published under these names and versions on crates.io, on npm, by
+the Rust project and by Debian. Modified ones are in rcon's source code, with which rcon-shim can also be linked against other libraries."""
 
 
 def output(*command):
@@ -94,8 +96,9 @@ class Inventory:
 
     def licenses(self, version):
         others = sorted(("\n".join(sorted(users)), text) for text, users in self.users_of_text.items())
+        own = (f"rcon {version}", f"{read('LICENSE')}\n\n{SOURCES}")
         rule = "=" * 80
-        return "".join(f"{rule}\n{users}\n{rule}\n\n{text}\n\n" for users, text in [(f"rcon {version}", read("LICENSE")), *others])
+        return "".join(f"{rule}\n{users}\n{rule}\n\n{text}\n\n" for users, text in [own, *others])
 
     def cyclonedx(self, version):
         """It has neither a serial number nor a time, which would differ between runs."""
