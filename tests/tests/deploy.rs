@@ -78,6 +78,12 @@ fn the_tools_that_deploy_is_for_understand_it() {
 }
 
 #[test]
+fn actionlint_accepts_the_workflow() {
+    let Ok(binaries) = rcon_lab::Binaries::find().inspect_err(|error| eprintln!("SKIPPED: {error}")) else { return };
+    check(Command::new(binaries.directory().with_file_name("actionlint/bin/actionlint")).arg(file(".github/workflows/ci.yml")));
+}
+
+#[test]
 fn the_cloud_opens_three_ports_among_its_hosts_and_fills_every_name_of_the_user_data() {
     let read = |name: &str| fs::read_to_string(file("deploy/cloud").join(name)).unwrap();
     let all = |pattern: &str, text: &str| -> Vec<String> {
