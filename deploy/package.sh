@@ -33,6 +33,8 @@ put 755 "$here/docker-socket.sh" usr/libexec/rcon/docker-socket
 put 644 "$here/systemd/sysctl.conf" usr/lib/sysctl.d/60-rcon.conf
 put 644 "$here/systemd/modules.conf" usr/lib/modules-load.d/rcon.conf
 put 644 "$here/systemd/sysusers.conf" usr/lib/sysusers.d/rcon.conf
+put 644 "$here/systemd/unmanaged.network" usr/lib/systemd/network/05-rcon.network
+put 644 "$here/network-manager.conf" usr/lib/NetworkManager/conf.d/60-rcon.conf
 put 644 "$here/rcond.toml" usr/share/doc/rcon/rcond.toml
 put 644 "$here/README.md" usr/share/doc/rcon/README.md
 put 644 "${RCON_LICENSES:-$here/../LICENSE}" usr/share/doc/rcon/copyright

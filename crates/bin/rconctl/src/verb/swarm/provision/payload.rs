@@ -17,7 +17,7 @@ const PROGRAMS: [&str; 3] = ["rcond", "rconctl", "rcon-shim"];
 const NAMES_HINT: &str = "give rcon_VERSION_ARCHITECTURE.deb or rcon-VERSION-ARCHITECTURE.tar.gz, as `./dev package` builds and names them";
 
 /// `deploy/package.sh` and all that it reads. A host runs it on the programs, and so gets the same files as from `./dev package`.
-const PACKAGING: [(&str, &str); 16] = [
+const PACKAGING: [(&str, &str); 18] = [
     ("LICENSE", include_str!("../../../../../../../LICENSE")),
     ("deploy/README.md", include_str!("../../../../../../../deploy/README.md")),
     ("deploy/beside-docker.sh", include_str!("../../../../../../../deploy/beside-docker.sh")),
@@ -27,6 +27,7 @@ const PACKAGING: [(&str, &str); 16] = [
     ("deploy/debian/prerm", include_str!("../../../../../../../deploy/debian/prerm")),
     ("deploy/docker-socket.sh", include_str!("../../../../../../../deploy/docker-socket.sh")),
     ("deploy/needrestart.conf", include_str!("../../../../../../../deploy/needrestart.conf")),
+    ("deploy/network-manager.conf", include_str!("../../../../../../../deploy/network-manager.conf")),
     ("deploy/package.sh", include_str!("../../../../../../../deploy/package.sh")),
     ("deploy/rcond.toml", include_str!("../../../../../../../deploy/rcond.toml")),
     ("deploy/systemd/modules.conf", include_str!("../../../../../../../deploy/systemd/modules.conf")),
@@ -34,6 +35,7 @@ const PACKAGING: [(&str, &str); 16] = [
     ("deploy/systemd/rcond.service", include_str!("../../../../../../../deploy/systemd/rcond.service")),
     ("deploy/systemd/sysctl.conf", include_str!("../../../../../../../deploy/systemd/sysctl.conf")),
     ("deploy/systemd/sysusers.conf", include_str!("../../../../../../../deploy/systemd/sysusers.conf")),
+    ("deploy/systemd/unmanaged.network", include_str!("../../../../../../../deploy/systemd/unmanaged.network")),
 ];
 
 /// A package and where it is.

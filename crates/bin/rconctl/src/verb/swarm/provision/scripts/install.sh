@@ -78,6 +78,7 @@ install_tarball() {
         /usr/lib/systemd/systemd-sysctl /usr/lib/sysctl.d/60-rcon.conf || true
     fi
     systemctl daemon-reload
+    for manager in NetworkManager systemd-networkd; do systemctl reload "$manager" 2>/dev/null || true; done
     rm "$unpacking"
 }
 
