@@ -1,6 +1,7 @@
 //! The Debian package on hosts that systemd has booted: installed, upgraded below a running container, and gone again.
 
 pub mod provision;
+mod release;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,6 +59,16 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
     let page = || ensure_page(&debian);
     let (web, first) = (container(), agent());
     page();
+    for (manager, list) in [("NetworkManager", "nmcli device"), ("systemd-networkd", "networkctl list")] {
+        if debian.run("h1", &format!("systemctl is-active {manager}")).is_ok() {
+            eventually(&format!("{manager} manages the uplink, and neither the bridge nor its port"), || {
+                let links = run(list);
+                let unmanaged = |name: &str| links.lines().filter(|line| line.contains(name) && line.contains("unmanaged")).count();
+                ensure!(["eth0", "rcon0", "rcp"].map(unmanaged) == [0, 1, 1], "{links}");
+                Ok(())
+            });
+        }
+    }
 
     // What was set by hand is kept, and the new agent finds what the old one has left.
     run(

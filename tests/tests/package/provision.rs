@@ -9,13 +9,13 @@ use rcon_tests::{Debian, Laptop, commands, eventually_within, machine_can, older
 use super::{REPOSITORY, import_image, package};
 
 /// A command copies and installs a debug build on three hosts in turn, which takes minutes on a starved machine.
-const DEADLINE: Duration = Duration::from_secs(1500);
+pub const DEADLINE: Duration = Duration::from_secs(1500);
 const ALL: &str = "root@10.99.0.11 root@10.99.0.12 root@10.99.0.13";
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const PASSWORD: &str = "it is $ecret";
 
 /// Opens `root` on the hosts to a laptop whose `rconctl` is that of the package.
-fn laptop(debian: &Debian) -> Option<Laptop<'_>> {
+pub fn laptop(debian: &Debian) -> Option<Laptop<'_>> {
     let laptop = Laptop::without_server(&debian.lab, "h1")?;
     let key = fs::read_to_string(laptop.home().join("key.pub")).unwrap();
     // The lab has no archive and no DNS, and its managers share few processors. The changed settings must survive every installation.
@@ -102,12 +102,21 @@ fn a_further_host_gets_the_tarball_and_its_firewall_is_opened_only_on_request() 
     let binaries = Binaries::find().unwrap();
     let tarball = debian::tarball(&binaries, "0.2.0", laptop.home()).unwrap();
     let (tarball, both) = (format!("--package {}", tarball.display()), "root@10.99.0.11 root@10.99.0.12");
-    let has_ufw = debian.run("h2", "sed -i s/IPV6=yes/IPV6=no/ /etc/default/ufw; ufw logging off; ufw allow 22/tcp; ufw --force enable");
-    if let Err(error) = &has_ufw {
-        eprintln!("SKIPPED: the firewall: ufw does not start on this kernel: {error}");
+    let (close, list) = if debian.run("h2", "systemctl is-active firewalld").is_ok() {
+        ("rm /etc/firewalld/zones/*; firewall-cmd --reload", "firewall-cmd --permanent --list-all-zones")
+    } else {
+        (
+            "ufw --force reset; sed -i s/IPV6=yes/IPV6=no/ /etc/default/ufw; ufw logging off; ufw allow 22/tcp; ufw --force enable",
+            "ufw show added",
+        )
+    };
+    let has_firewall = debian.run("h2", close);
+    if let Err(error) = &has_firewall {
+        eprintln!("SKIPPED: the firewall does not start on this kernel: {error}");
         debian.run("h2", "ufw --force disable; nft flush ruleset").unwrap();
     }
-    let rules = || debian.run("h2", "ufw show added").unwrap();
+    let rules = || debian.run("h2", list).unwrap();
+    let is_named_by_doctor = || debian.run("h2", "rconctl doctor || true").unwrap().contains("another firewall drops");
     let before = rules();
 
     debian.run("h1", "mkdir -p /etc/needrestart/conf.d").unwrap();
@@ -115,7 +124,8 @@ fn a_further_host_gets_the_tarball_and_its_firewall_is_opened_only_on_request() 
     provision(&laptop, "--package mixed root@10.99.0.11").unwrap();
     debian.run("h1", "grep -q rcond /etc/needrestart/conf.d/rcon.conf").unwrap();
     let alone = provision(&laptop, &format!("{tarball} root@10.99.0.12")).unwrap();
-    assert_eq!((alone.contains("--open-firewall allows them"), rules()), (has_ufw.is_ok(), before));
+    assert_eq!((alone.contains("--open-firewall allows them"), rules()), (has_firewall.is_ok(), before));
+    assert_eq!(is_named_by_doctor(), has_firewall.is_ok());
     assert_eq!(debian.run("h2", "stat -c %G /run/rcond/rcond.sock; systemctl is-enabled rcond").unwrap(), "rcon-admin\nenabled");
     // The certificate of a stopped node names its cluster too.
     debian.run("h2", "systemctl stop rcond").unwrap();
@@ -127,7 +137,8 @@ fn a_further_host_gets_the_tarball_and_its_firewall_is_opened_only_on_request() 
 
     provision(&laptop, &format!("--open-firewall {both}")).unwrap();
     assert_eq!(laptop.run("rconctl context show; rconctl node ls --format '{{.Hostname}} {{.Status}}'").unwrap(), "h1\nh1 Ready\nh2 Ready");
-    assert_eq!(rules().contains("2377/tcp"), has_ufw.is_ok());
+    assert_eq!(rules().contains("2377/tcp"), has_firewall.is_ok());
+    assert!(!is_named_by_doctor());
     assert_eq!(provision(&laptop, &format!("--dry-run --open-firewall {both}")).unwrap(), "Nothing to do.");
     import_image(&debian, "h1");
     let service = "--no-resolve-image --name web -p 8080:80 --constraint node.hostname==h2 busybox httpd -f -h /www";

@@ -15,10 +15,14 @@ const PACKAGES: &str = "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2
 const PACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/package.sh");
 
 /// The directory with that Debian, nothing of rcon in it. Made once, and kept beside the programs of the build.
+/// `RCON_DEBIAN_TREE` names another one.
 ///
 /// # Errors
 /// Where the machine is no Debian, or lacks debootstrap or a package archive.
 pub fn tree(binaries: &Binaries) -> Result<PathBuf, LabError> {
+    if let Some(tree) = std::env::var_os("RCON_DEBIAN_TREE") {
+        return Ok(tree.into());
+    }
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let suite = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
     let unsupported =
