@@ -11,8 +11,8 @@ pub fn drops(ruleset: &str) -> BTreeMap<String, u64> {
     let mut found = BTreeMap::new();
     let mut open: Vec<&str> = Vec::new();
     for line in ruleset.lines().map(str::trim) {
-        if let Some(head) = line.strip_suffix('{') {
-            open.push(head.trim());
+        if let Some(head) = block_head(line) {
+            open.push(head);
         } else if line == "}" {
             open.pop();
         } else if let Some((what, packets)) = counted(line, open.last().copied().unwrap_or_default()) {
@@ -26,6 +26,12 @@ pub fn drops(ruleset: &str) -> BTreeMap<String, u64> {
         }
     }
     found
+}
+
+/// What precedes the brace of a line that opens a block. After that of a table that a process owns, nft names the process.
+pub(crate) fn block_head(line: &str) -> Option<&str> {
+    let owned = line.split_once("{ #").filter(|_| line.starts_with("table "));
+    owned.map(|(head, _)| head).or_else(|| line.strip_suffix('{')).map(str::trim)
 }
 
 /// The rule without its counts, and how many packets it has dropped.

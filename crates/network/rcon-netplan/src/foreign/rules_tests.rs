@@ -27,6 +27,18 @@ fn outcome(ruleset: &Ruleset, traffic: Dropped) -> &'static str {
 }
 
 #[test]
+fn a_table_that_a_process_owns_is_read() {
+    let listing = "table inet firewalld { # progname firewalld
+        flags owner,persist
+        chain filter_INPUT {
+            type filter hook input priority filter + 10; policy accept;
+            reject with icmpx admin-prohibited
+        }
+    }";
+    assert_eq!(outcome(&Ruleset::from_nft(listing), VXLAN), "dropped");
+}
+
+#[test]
 fn incoming_packets_get_the_verdict_of_the_first_rule_that_matches() {
     for (policy, rules, expected) in [
         ("accept", "counter reject with icmp host-prohibited", "dropped"),

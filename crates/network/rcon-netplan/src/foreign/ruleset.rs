@@ -47,7 +47,7 @@ pub(super) fn parse(text: &str) -> Vec<Table> {
             open.pop();
             continue;
         }
-        let head = line.strip_suffix('{').map(str::trim);
+        let head = crate::drops::block_head(line);
         match (open.as_slice(), tables.last_mut()) {
             ([], _) => {
                 let name = head.and_then(|head| head.strip_prefix("table "));
