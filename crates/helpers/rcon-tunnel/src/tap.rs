@@ -199,7 +199,7 @@ fn attach(name: &str, multi_queue: bool) -> io::Result<File> {
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     // The name has at most IFNAMSIZ - 1 bytes (`ValidTables`), so a zero stays behind it.
     for (slot, byte) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(name.bytes()) {
-        *slot = byte.cast_signed();
+        *slot = libc::c_char::from_ne_bytes(byte.to_ne_bytes());
     }
     request.ifr_ifru.ifru_flags = i16::try_from(flags).map_err(|_| io::ErrorKind::InvalidInput)?;
     // SAFETY: the descriptor is open, TUNSETIFF reads and writes one `ifreq`, which lives longer than the call.
