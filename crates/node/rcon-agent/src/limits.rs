@@ -218,5 +218,7 @@ pub const DENIED_SERIES: usize = 1024;
 pub(crate) const REPLICA_POLL: Duration = Duration::from_millis(500);
 /// The first and the longest pause before such an order is tried again.
 pub(crate) const REPLICA_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(4));
+/// The pause after a lasting failure of an order that copies much.
+pub(crate) const REPLICA_LONG_RETRY: Duration = Duration::from_secs(30);
 /// How long it may fail before that is reported: a container may still be stopping, or the standby may lack its order.
 pub(crate) const REPLICA_PATIENCE: Duration = Duration::from_secs(5);

@@ -293,7 +293,7 @@ async fn images_grow_as_they_fill_and_stay_allocated() {
 
     standby.fill_disk();
     let (before, (snapshot, pieces)) = (standby.info().snapshots, primary.stream_for(&standby, false).await.unwrap());
-    assert!(standby.receive(&snapshot, &pieces, true).await.is_err());
+    assert!(standby.receive(&snapshot, &pieces, true).await.unwrap_err().is_disk_full());
     assert_eq!((standby.info().snapshots, standby.subvolumes()), (before, 1));
     fs::remove_file(standby.path("filler")).unwrap();
     standby.receive(&snapshot, &pieces, true).await.unwrap();
@@ -307,7 +307,7 @@ async fn on_a_full_disk_snapshots_give_way_to_writes_and_conversions_change_noth
     primary.fill_disk();
     assert!(primary.engine.create_replica(ID + 1, SIZE).await.unwrap_err().is_disk_full());
     assert!(primary.engine.revert_volumes(ID).await.unwrap_err().is_disk_full());
-    primary.fill("large", 70);
+    primary.fill("large", 100);
     eventually("the snapshots are deleted", || primary.subvolumes() == 0).await;
     primary.write("two");
     fs::remove_file(primary.data().join("large")).unwrap();

@@ -11,7 +11,7 @@ use tracing::{debug, info, warn};
 use super::{sender::Sender, wire};
 use crate::{
     cluster::volume_inventory::VolumeInventory,
-    limits::{REPLICA_PATIENCE, REPLICA_POLL, REPLICA_RETRY},
+    limits::{REPLICA_LONG_RETRY, REPLICA_PATIENCE, REPLICA_POLL, REPLICA_RETRY},
     operations::Volumes,
     peers::client::Peers,
     session::{ledger::Ledger, replica_orders::Progress},
@@ -64,8 +64,12 @@ impl Worker {
                     } else {
                         debug!(volumes = ?replication.volumes, ?action, %failure, "an order for replicated volumes has failed");
                     }
+                    // The leader abandons a conversion on this report, and must not find it done after all. A stream that did not fit
+                    // is too costly to repeat at once.
+                    let must_wait = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert)
+                        || (was_done && failure.kind == FailureKind::ResourceExhausted);
                     progress.failure = is_lasting.then_some(failure);
-                    backoff.advance()
+                    if is_lasting && must_wait { REPLICA_LONG_RETRY } else { backoff.advance() }
                 }
             };
             progress.volumes = wire::status(id, &self.engine.replica(id).unwrap_or_default()).live_volumes;

@@ -11,6 +11,7 @@ use rcon_types::{MutexExt, VolumeName};
 use tokio::sync::OwnedMutexGuard;
 
 use super::{
+    space::Space,
     state::{IncomingSnapshot, ReplicaSnapshot, State},
     table::Replica,
 };
@@ -136,10 +137,8 @@ impl Contents {
             return Err(EngineError::replica("a volume contains btrfs subvolumes, which snapshots omit"));
         } else if seal {
             self.set_read_only(true)?;
-        } else if let Err(error) = self.replica.image.grow(0, 0)
-            && !self.replica.image.space()?.allows_snapshot()
-        {
-            return Err(error);
+        } else {
+            self.replica.image.make_room(Space::allows_snapshot)?;
         }
         let (term, number, taken_ms) = (state.term(), state.last_number + 1, rcon_clock::now_ms());
         let mut snapshot = ReplicaSnapshot { term, number, taken_ms, volumes: state.volumes, incomplete: had_nested };

@@ -14,7 +14,7 @@ use rcon_types::MutexExt;
 use rustix::fs::{IFlags, StatVfsMountFlags, ioctl_setflags, statvfs};
 
 use super::{loop_device::LoopDevice, programs, space::Space};
-use crate::{btrfs, error::EngineError, overlay::unmount};
+use crate::{btrfs, error::EngineError, limits::REPLICA_STEP_BYTES, overlay::unmount};
 
 /// Discards would punch holes into the file. Without `ssd`, btrfs delays concurrent syncs to batch them.
 const OPTIONS: &str = "nodiscard,ssd";
@@ -29,7 +29,7 @@ pub(crate) struct Image {
 
 struct Mounted {
     device: LoopDevice,
-    /// Where sysfs shows the space for data.
+    /// Where sysfs shows how its space is allocated.
     counters: Option<PathBuf>,
 }
 
@@ -47,7 +47,7 @@ impl Image {
                 return Ok(());
             }
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-            let (bytes, spare) = (Space { size: 0, used: 0 }.desired_size(least_bytes, 0), space_of(&self.directory)?.spare());
+            let (bytes, spare) = (Space::default().desired_size(least_bytes, 0), space_of(&self.directory)?.spare());
             if bytes > spare {
                 return Err(shortage(bytes - spare));
             }
@@ -80,7 +80,7 @@ impl Image {
             }
             let mut all = fs::read_dir("/sys/fs/btrfs").into_iter().flatten().flatten().map(|entry| entry.path());
             let own = all.find(|path| path.join("devices").join(&device.name).exists());
-            Ok(Mounted { device, counters: own.map(|path| path.join("allocation/data")) })
+            Ok(Mounted { device, counters: own.map(|path| path.join("allocation")) })
         };
         *mounted = Some(attach().map_err(EngineError::io("mount the image", &self.file))?);
         Ok(())
@@ -127,6 +127,11 @@ impl Image {
         })
     }
 
+    /// Grows it if that is due. A failure counts only if the space that it has is not `enough`.
+    pub(super) fn make_room(&self, enough: fn(Space) -> bool) -> Result<(), EngineError> {
+        self.grow(0, 0).or_else(|error| if enough(self.space()?) { Ok(()) } else { Err(error) })
+    }
+
     fn with_mount<T>(&self, action: &'static str, work: impl FnOnce(&Mounted) -> io::Result<T>) -> Result<T, EngineError> {
         let mounted = self.mounted.locked();
         let usable = mounted.as_ref().filter(|_| is_mounted(&self.mount_point) && !self.has_failed());
@@ -134,10 +139,13 @@ impl Image {
     }
 
     fn measure(&self, mounted: &Mounted) -> io::Result<Space> {
-        let Space { size, used } = space_of(&self.mount_point)?;
+        let Space { size, used, .. } = space_of(&self.mount_point)?;
         let read = |name: &str| fs::read_to_string(mounted.counters.as_ref()?.join(name)).ok()?.trim_end().parse::<u64>().ok();
-        let used = ["bytes_may_use", "bytes_reserved"].into_iter().filter_map(read).fold(used, u64::saturating_add);
-        Ok(Space { size, used: used.min(size) })
+        let used = ["data/bytes_may_use", "data/bytes_reserved"].into_iter().filter_map(read).fold(used, u64::saturating_add);
+        // btrfs needs its global reserve, and about as much for a transaction.
+        let taken = ["data/disk_total", "system/disk_total", "metadata/disk_used", "global_rsv_size", "global_rsv_size"];
+        let lacks_metadata = taken.into_iter().filter_map(read).fold(REPLICA_STEP_BYTES, u64::saturating_add) > size;
+        Ok(Space { size, used: used.min(size), lacks_metadata })
     }
 }
 
@@ -164,7 +172,7 @@ fn extend(file: &File, bytes: u64) -> io::Result<()> {
 fn space_of(path: &Path) -> io::Result<Space> {
     let found = statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-    Ok(Space { size: bytes(found.f_blocks), used: bytes(found.f_blocks.saturating_sub(found.f_bavail)) })
+    Ok(Space { size: bytes(found.f_blocks), used: bytes(found.f_blocks.saturating_sub(found.f_bavail)), lacks_metadata: false })
 }
 
 fn shortage(bytes: u64) -> io::Error {

@@ -14,7 +14,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{contents::Contents, programs, state::ReplicaSnapshot};
+use super::{contents::Contents, programs, space::Space, state::ReplicaSnapshot};
 use crate::{
     archive::ArchiveInput,
     error::EngineError,
@@ -59,8 +59,8 @@ pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopp
     let mut command = btrfs("receive")?;
     command.args(["-e", "--chroot"]).arg(contents.snapshots()).stdin(Stdio::piped());
     let mut child = command.spawn().map_err(EngineError::io("run", "btrfs"))?;
-    let input = child.stdin.take();
-    let copy = async move {
+    let (input, mut room) = (child.stdin.take(), Ok(()));
+    let copy = async {
         let (mut input, mut unchecked) = (input?, 0);
         loop {
             let piece = timeout(REPLICA_STALL, pieces.recv()).await.ok()??.ok()?;
@@ -74,13 +74,14 @@ pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopp
             unchecked += piece.len();
             if unchecked >= REPLICA_CHECK_BYTES {
                 let replica = contents.replica.clone();
-                // The snapshot may fit all the same.
-                let _ = rcon_spawn::blocking(move || replica.image.grow(0, 0)).await;
+                room = rcon_spawn::blocking(move || replica.image.make_room(Space::allows_receiving)).await.ok()?;
+                room.as_ref().ok()?;
                 unchecked = 0;
             }
         }
     };
-    supervise(child, copy, contents, stopping).await
+    let received = supervise(child, copy, contents, stopping).await;
+    room.and(received)
 }
 
 fn btrfs(verb: &str) -> Result<Command, EngineError> {
