@@ -4,6 +4,7 @@ mod encryption;
 mod nat;
 mod policy;
 mod shop;
+mod standby;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
