@@ -85,6 +85,13 @@ mod tests {
         }
     }
 
+    /// The file was made with Python's `hmac` and age 1.1.1, without this code.
+    #[test]
+    fn the_format_of_backups_and_the_derivation_of_their_key_never_change() {
+        let keys = PrivateKey::parse_file(include_str!("../fixtures/test-key.txt")).unwrap();
+        assert_eq!(decrypt(&keys, include_bytes!("../fixtures/backup.age")).unwrap(), (name(), b"state".to_vec()));
+    }
+
     #[test]
     fn the_public_key_is_not_enough_to_write_a_backup() {
         let keys = [PrivateKey::generate()];
