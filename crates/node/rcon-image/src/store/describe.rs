@@ -45,7 +45,7 @@ impl ImageStore {
     /// # Errors
     /// When there is none of that name or id for that machine, or its configuration is damaged.
     pub fn describe(&self, image: &str, platform: Option<&Platform>) -> Result<ImageDetails, ImageError> {
-        let image = self.resolve_for(image, platform)?;
+        let image = self.resolve_checked(image, platform)?;
         let bytes = self.content.document(&image.id)?;
         let configuration = read_configuration(&self.content, &image.id)?;
         let size = |chain_id: &Digest| self.layers.note(chain_id).map_or(0, |note| note.size_bytes);

@@ -179,7 +179,12 @@ impl ImageStore {
     pub fn resolve_for(&self, text: &str, platform: Option<&Platform>) -> Result<Arc<Image>, ImageError> {
         let index = text.parse::<ImageName>().ok().and_then(|name| name.digest).zip(platform);
         let listed = index.and_then(|(index, wanted)| multi_platform::select(self.images().values(), index, wanted).cloned());
-        let image = listed.map_or_else(|| self.resolve(text), Ok)?;
+        listed.map_or_else(|| self.resolve_checked(text, platform), Ok)
+    }
+
+    /// The image that [`ImageStore::resolve`] gives, if it is for a platform. It is the one that a removal or a save would take.
+    fn resolve_checked(&self, text: &str, platform: Option<&Platform>) -> Result<Arc<Image>, ImageError> {
+        let image = self.resolve(text)?;
         match platform {
             Some(wanted) if !image.platform.fits(wanted) => {
                 Err(ImageError::Platform { image: text.to_owned(), wanted: wanted.to_string(), there: vec![image.platform.to_string()] })
