@@ -1,6 +1,6 @@
 //! A cluster that is restored from a backup which is older than a change of a slot's copy.
 
-use rcon_tests::Cluster;
+use rcon_tests::{Cluster, Standby};
 
 use super::{advised, cluster, create_on_h2, lab_file, wait_for_db, wait_for_volumes};
 
@@ -46,4 +46,21 @@ fn after_a_restore_from_before_an_adopt_the_slot_does_not_go_back_to_the_replace
     wait_for_volumes(h1, &["data h2 obsolete", "data h3 db.1"]);
     let replaced = h1.line("volume inspect --node h2 --format {{.Mountpoint}} data").unwrap();
     assert_eq!(std::fs::read_to_string(format!("{replaced}/starts")).unwrap(), "started\n");
+}
+
+#[test]
+fn after_a_restore_from_before_a_promotion_the_slot_runs_on_the_later_primary() {
+    let Some(cluster) = Standby::is_supported().then(|| cluster(3)).flatten() else { return };
+    let (h1, backup) = (cluster.rconctl("h1"), lab_file(&cluster, "cluster.backup"));
+    create_on_h2(&cluster, "");
+    h1.line("volume replicate --size 256M --interval 1s --standby h3 data").unwrap();
+    wait_for_db(h1, "h2", 2);
+    h1.line(&format!("swarm backup --output {backup}")).unwrap();
+    h1.line("volume promote data").unwrap();
+    wait_for_db(h1, "h3", 3);
+    h1.line("swarm leave --force").unwrap();
+    h1.line(&format!("swarm restore --advertise-addr 10.99.0.11 {backup}")).unwrap();
+
+    wait_for_db(h1, "h3", 4);
+    assert_eq!(h1.wait_until_replicated("data").node, "h2");
 }
