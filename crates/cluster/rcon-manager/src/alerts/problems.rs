@@ -22,6 +22,9 @@ use crate::{
     shared::Shared,
 };
 
+/// The pending slots of one service that are examined. Its problem quotes only one of them.
+const PENDING_SLOTS: usize = 100;
+
 /// Fails without a quorum, so that a deposed leader reports nothing.
 pub(crate) async fn find(shared: &Arc<Shared>) -> Result<Vec<Problem>, Failure> {
     let state = shared.replica.read().await?;
@@ -61,16 +64,22 @@ fn read(state: &State, nodes: &[v1::NodeView]) -> (Cluster, Vec<(TaskId, v1::Tas
 
 /// The tasks of the slots that may have a problem, the newest of each slot first.
 fn unsettled_tasks(state: &State, service: ServiceId) -> Vec<(TaskId, v1::TaskView)> {
-    let is_well = |task: &v1::Task| match task.state() {
+    let has_no_crashes = |task: &v1::Task| task.origin.as_ref().is_none_or(|origin| origin.crashes == 0);
+    let mut pending = 0;
+    let mut is_skipped = |task: &v1::Task| match task.state() {
+        v1::TaskState::Pending if has_no_crashes(task) => {
+            pending += 1;
+            pending > PENDING_SLOTS
+        }
         v1::TaskState::Running => {
             !views::is_suspect(task)
                 && task.node().and_then(|node| state.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down)
         }
-        v1::TaskState::Complete => task.origin.as_ref().is_none_or(|origin| origin.crashes == 0),
+        v1::TaskState::Complete => has_no_crashes(task),
         _ => false,
     };
     let mut all: Vec<(TaskId, &v1::Task)> = state.tasks_of_service(service).collect();
     all.sort_by_cached_key(|(_, task)| (Slot::of(task), Reverse(task.sequence)));
     let slots = all.chunk_by(|(_, a), (_, b)| Slot::of(a) == Slot::of(b));
-    slots.filter(|slot| !is_well(slot[0].1)).flatten().map(|(id, task)| (*id, tasks::view(state, *id, task))).collect()
+    slots.filter(|slot| !is_skipped(slot[0].1)).flatten().map(|(id, task)| (*id, tasks::view(state, *id, task))).collect()
 }
