@@ -58,7 +58,8 @@ impl Worker {
                     if was_done { interval.saturating_sub(begun.elapsed()) } else { Duration::ZERO }
                 }
                 Err(failure) => {
-                    let is_lasting = failing_since.get_or_insert(begun).elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
+                    let is_lasting =
+                        failing_since.get_or_insert_with(Instant::now).elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
                     if is_lasting && progress.failure.is_none() {
                         warn!(volumes = ?replication.volumes, ?action, %failure, "an order for replicated volumes keeps failing");
                     } else {

@@ -34,7 +34,9 @@ impl Standbys<'_> {
         if old.primary() == Some(node) && is_recorded {
             // The command is repeated, or cancels a hand-over.
             let cancelled = (old.phase() == ReplicationPhase::HandingOver).then(|| store(self.enter(&old, ReplicationPhase::Active)));
-            return Ok(Decision { edit: cancelled.unwrap_or_default(), answer: self.started(&old, node) });
+            let mut answer = self.started(&old, node);
+            answer.change.replication.iter_mut().for_each(|view| view.standby.clone_from(&view.primary));
+            return Ok(Decision { edit: cancelled.unwrap_or_default(), answer });
         }
         let record = with_nodes(old.clone(), old.primary(), Some(node));
         let mut answer = self.started(&record, node);
@@ -57,7 +59,12 @@ impl Standbys<'_> {
             self.check_capacity(&record, node).and_then(|()| self.check_names(&record, node)).map_err(unfit)?;
         }
         if request.is_move && (record != old || self.recovery_point(&record).is_none()) {
-            let edit = if record == old { Default::default() } else { store(self.enter(&record, ReplicationPhase::Active)) };
+            // A new step leaves the error of an earlier attempt behind, but would restart a copy that is going well.
+            let edit = if record == old && self.error(&old).is_none() {
+                Default::default()
+            } else {
+                store(self.enter(&record, ReplicationPhase::Active))
+            };
             return Ok(Decision { edit, answer: Started { awaits_snapshot: true, ..answer } });
         }
         let snapshot =
@@ -77,6 +84,12 @@ impl Standbys<'_> {
         // Where history was lost, the last primary may be any host that does not answer.
         answer.change.needs_confirmation = !is_up || !is_recorded || old.phase() == ReplicationPhase::InDoubt;
         answer.change.loses_writes = true;
+        answer.change.warnings.extend(
+            old.volumes.iter().filter(|other| !snapshot.volumes.contains(other)).map(|other| {
+                format!("the snapshot is older than volume `{other}`, which stays on node {source}; its slots will wait for it")
+            }),
+        );
+        answer.change.replication.iter_mut().for_each(|view| view.volumes.retain(|other| snapshot.volumes.contains(other)));
         self.check_forced(request, &record, answer.change.needs_confirmation)?;
         Ok(Decision { edit: self.switch(&old, node, snapshot, None), answer })
     }

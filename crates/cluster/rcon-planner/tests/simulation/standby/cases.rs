@@ -81,6 +81,21 @@ fn a_hand_over_that_fails_is_abandoned_unless_the_loss_is_accepted() {
 }
 
 #[test]
+fn a_move_that_is_run_again_does_not_fail_with_the_error_of_its_first_attempt() {
+    let mut world = World::running(true);
+    let request = v1::PromoteVolumeRequest { node: "h3".into(), is_move: true, ..Default::default() };
+    world.node(3).failing.push(ReplicaAction::Receive);
+    let first = world.promote(request.clone()).unwrap();
+    (0..20).try_for_each(|_| world.step(false)).unwrap();
+    world.standbys().has_finished(&first).unwrap_err();
+    world.node(3).failing.clear();
+    let again = world.promote(request).unwrap();
+    assert!(!world.standbys().has_finished(&again).unwrap());
+    world.expect(&[1], (1, 3));
+    assert!(world.standbys().has_finished(&again).unwrap());
+}
+
+#[test]
 fn a_standby_that_is_down_for_an_hour_is_replaced() {
     let mut world = World::running(true);
     world.power_off(2);
