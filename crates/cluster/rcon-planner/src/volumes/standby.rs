@@ -29,7 +29,11 @@ use rcon_types::{Failure, FailureKind, NodeId};
 pub(super) use slots::{check_slot, must_stop, promotion_advice};
 
 pub use self::commands::Started;
-use super::{commands::is_unavailable, listing::node_name};
+use super::{
+    commands::is_unavailable,
+    listing::node_name,
+    moves::{companions, mounting_template},
+};
 
 /// How long a step is given before the leader tries something else, or reports a problem.
 const GRACE_MS: u64 = 60_000;
@@ -83,6 +87,10 @@ impl<'a> Standbys<'a> {
         node.and_then(|node| self.state.node(node)).is_some_and(|node| node.state() == NodeState::Ready)
     }
 
+    fn is_drained(self, node: Option<NodeId>) -> bool {
+        node.and_then(|node| self.state.node(node)).is_some_and(|node| node.availability() == v1::Availability::Drain)
+    }
+
     const fn has_lasted(self, record: &v1::Replication, duration_ms: u64) -> bool {
         self.now_ms.saturating_sub(record.step_ms) >= duration_ms
     }
@@ -99,6 +107,15 @@ impl<'a> Standbys<'a> {
 
     fn claims(self, record: &v1::Replication) -> impl Iterator<Item = &'a v1::VolumeClaim> + use<'a> {
         self.copies(record).into_iter().flat_map(move |copy| self.state.claims_on(&copy.name, copy.node()))
+    }
+
+    /// The claims of its slots on the primary's other volumes, which a promotion does not take along.
+    fn claims_left_behind(self, record: &v1::Replication) -> Vec<&'a v1::VolumeClaim> {
+        let Some((copy, primary)) = self.copies(record).first().copied().zip(record.primary()) else { return Vec::new() };
+        let others = companions(self.state, copy, primary).into_iter().filter(|copy| !record.volumes.contains(&copy.name));
+        let claims = others.flat_map(|copy| self.state.claims_on(&copy.name, copy.node()));
+        let mounted = claims.filter(|claim| mounting_template(self.state, claim).is_some());
+        mounted.filter(|claim| self.claims(record).any(|own| own.slot_name() == claim.slot_name())).collect()
     }
 
     fn next_step(self) -> v1::Term {

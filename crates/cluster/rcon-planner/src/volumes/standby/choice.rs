@@ -35,27 +35,39 @@ impl Standbys<'_> {
             let has_parent = present.is_none() && self.image(record.id, Some(*id)).is_some_and(|image| image.newest.is_some());
             (!has_parent, record.former_ids.iter().position(|former| *former == node.id), is_behind_nat, self.other_images(record, *id))
         };
-        let eligible = self.state.nodes().filter(|(id, _)| Some(*id) != present && self.check_standby(record, *id).is_ok());
+        let must_take_over = present.is_some() && self.is_drained(record.primary());
+        let check = |id: NodeId| if must_take_over { self.check_destination(record, id) } else { self.check_standby(record, id) };
+        let eligible = self.state.nodes().filter(|(id, _)| Some(*id) != present && check(*id).is_ok());
         eligible.min_by_key(rank).map(|(id, _)| id).or(present)
     }
 
     fn needs_replacing(self, record: &v1::Replication, id: NodeId) -> bool {
         let Some(node) = self.state.node(id).filter(|_| self.has_lasted(record, GRACE_MS)) else { return false };
         let is_long_ago = |time_ms: u64| self.now_ms.saturating_sub(time_ms) >= REPLACE_AFTER_MS;
-        if !self.is_ready(Some(id)) {
-            return is_long_ago(node.state_changed_ms);
-        }
         // After the primary's disk was rolled back, the standby has the better copy.
         let [sent, received] = [record.primary(), Some(id)].map(|node| Some(self.image(record.id, node)?.newest.as_ref()?.position()));
-        if sent.is_some() && received > sent {
+        if sent.is_some() && received > sent && self.recovery_point(record).is_some() {
             return false;
+        }
+        // The slots of a drained primary do not run until a standby can take them.
+        let blocks_drain = self.is_drained(record.primary()) && self.check_destination(record, id).is_err();
+        if !self.is_ready(Some(id)) {
+            return self.now_ms.saturating_sub(node.state_changed_ms) >= if blocks_drain { GRACE_MS } else { REPLACE_AFTER_MS };
         }
         let interval_ms = record.settings.unwrap_or_default().interval_ms;
         let is_stale = self.recovery_point(record).is_none_or(|point| is_long_ago(point.taken_ms.saturating_add(interval_ms)));
-        let mut templates = self.claims(record).filter_map(|claim| mounting_template(self.state, claim));
         (is_stale && self.reports.contains_key(&id) && self.error(record).is_some())
-            || self.check_names(record, id).is_err()
-            || templates.any(|template| !constraint::satisfied(template.task.as_ref(), node))
+            || blocks_drain
+            || self.check_promotable(record, id).is_err()
+    }
+
+    /// Why the slots could not run on a standby, even while that is active and has room.
+    pub(super) fn check_promotable(self, record: &v1::Replication, id: NodeId) -> Result<(), String> {
+        self.check_names(record, id)?;
+        let node = self.state.node(id).ok_or("it was removed")?;
+        let mut templates = self.claims(record).filter_map(|claim| mounting_template(self.state, claim));
+        let unsatisfied = templates.find(|template| !constraint::satisfied(template.task.as_ref(), node));
+        unsatisfied.map_or(Ok(()), |template| Err(format!("it does not satisfy the constraints of service `{}`", template.service_name)))
     }
 
     /// Why a node cannot become the standby.

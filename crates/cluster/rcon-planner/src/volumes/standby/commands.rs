@@ -76,13 +76,18 @@ impl<'a> Standbys<'a> {
         if old.is_none() && self.choose_standby(&record).is_none() {
             return Err(refusal(format!("no node can be the standby of volume `{name}`"), self.why_no_standby(&record)));
         }
-        Ok(Decision { answer: self.started(&record, node), edit: store(record) })
+        // A new step would cancel the first copy.
+        let is_in_progress = old.is_some_and(|old| {
+            settings == kept && old.standby() == record.standby() && self.recovery_point(old).is_none() && self.error(old).is_none()
+        });
+        Ok(Decision { answer: self.started(&record, node), edit: if is_in_progress { v1::EditVolumes::default() } else { store(record) } })
     }
 
     /// A standby whose primary was given up goes first, so that it can be deleted while the volume has a new one.
     fn turn_off(self, request: &v1::ReplicateVolumeRequest) -> Result<Decision<Started>, Failure> {
         let name = &request.volume;
         let records = self.records(name, &request.from_node)?;
+        let has_primary = records.iter().any(|record| record.primary().is_some());
         let left = self.state.replications().filter(|record| record.primary().is_none() && record.phase() != ReplicationPhase::Ended);
         let left = left.cloned().chain(self.unrecorded()).find(|record| record.volumes.contains(name));
         let record = match left.filter(|_| records.is_empty() || (request.force && request.from_node.is_empty())) {
@@ -97,7 +102,17 @@ impl<'a> Standbys<'a> {
                 let hint = format!("use it with `rconctl volume promote {name}`, or delete it with --force");
                 return Err(refusal(format!("the standby may be the last copy of volume `{name}`"), hint));
             }
-            return Ok(Decision { edit: store(self.ended(&record)), answer: Started { id: record.id, ..Started::default() } });
+            let mut answer = Started { id: record.id, ..Started::default() };
+            answer.change.warnings.extend(match record.primary() {
+                None => {
+                    has_primary.then(|| format!("only a former standby was deleted; run the command again to convert volume `{name}` back"))
+                }
+                primary => Some(format!(
+                    "volume `{name}` was not converted back; it gets a new standby if its image on node {} becomes available again",
+                    host(self.state, &record, primary)
+                )),
+            });
+            return Ok(Decision { edit: store(self.ended(&record)), answer });
         };
         self.check_phase(&record, ReplicationPhase::Reverting)?;
         self.check_unlabelled(&record)?;
@@ -113,7 +128,14 @@ impl<'a> Standbys<'a> {
         let superseded = || refusal("another change of the volume has superseded this one".to_owned(), LIST);
         let Some(record) = self.state.replication(started.id) else { return started.primary.map_or(Ok(true), |_| Err(superseded())) };
         let name = first_volume(record);
-        let stalled = |why: String| refusal(format!("volume `{name}`: {why}"), "the cluster keeps trying; run the command again to wait");
+        let stalled = |why: String| {
+            // Without a node, a repeated promotion would be that of the next standby.
+            let command = match record.phase() {
+                ReplicationPhase::Promoting => format!("`rconctl volume promote {name} {}`", host(self.state, record, record.primary())),
+                _ => "the command again".to_owned(),
+            };
+            refusal(format!("volume `{name}`: {why}"), format!("the cluster keeps trying; run {command} to wait"))
+        };
         let is_down = |node: Option<NodeId>| (!self.is_ready(node)).then(|| format!("node {} is down", host(self.state, record, node)));
         let error = self.error(record).filter(|_| self.has_lasted(record, PATIENCE_MS));
         let why = match record.phase() {

@@ -61,7 +61,34 @@ pub(in crate::volumes) fn warnings(state: &State, before: Option<&v1::ServiceSpe
         format!("volume `{name}` has no standby until two nodes support btrfs and satisfy the constraints of service `{service}`")
     });
     let kept = earlier.difference(&wanted).map(|name| name.escape_debug());
-    kept.map(|name| format!("volume `{name}` keeps its standby until `rconctl volume replicate --off {name}`")).chain(alone).collect()
+    kept.map(|name| format!("volume `{name}` keeps its standby until `rconctl volume replicate --off {name}`"))
+        .chain(alone)
+        .chain(blocked_services(state, spec))
+        .collect()
+}
+
+/// Warns of the services that would write to volumes both inside and outside an image, judging by their first slots.
+fn blocked_services(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
+    let (service_name, service_labels) = (spec.name.clone(), spec.labels.clone());
+    let own = v1::Template { service_name, service_labels, mode: spec.mode, task: spec.task.clone(), ..Default::default() };
+    let volumes = |template: &v1::Template| mounts::of_slot(state, template, 1, None);
+    let wanted: Vec<String> = volumes(&own).into_iter().filter(|volume| volume.standby.is_some()).map(|volume| volume.name).collect();
+    let warning = |template: &v1::Template| {
+        let mut written = volumes(template);
+        written.retain(|volume| volume.writable && !volume.declared_external && volume.standby.is_none());
+        written.iter().filter(|volume| template.service_name == spec.name || wanted.contains(&volume.name)).find_map(|volume| {
+            let images = state.replications().filter(|record| record.primary().is_some()).map(|record| &record.volumes).chain([&wanted]);
+            let image: Vec<&String> = images.filter(|names| names.contains(&volume.name)).flatten().collect();
+            let other = written.iter().find(|other| !image.is_empty() && !image.contains(&&other.name))?;
+            Some(format!(
+                "service `{}` cannot run while it writes to volume `{}`, which has a standby, and to `{}`, which that lacks; give both mounts \
+                 the label `{STANDBY_LABEL}=1` and a size, or mount one read-only",
+                template.service_name, volume.name, other.name
+            ))
+        })
+    };
+    let others = mounts::current_templates(state).filter(|template| !wanted.is_empty() && template.service_name != spec.name);
+    others.chain([&own]).filter(|template| !template.mode().is_global()).filter_map(warning).collect()
 }
 
 /// The sources of the mounts that ask for a standby.

@@ -19,7 +19,8 @@ impl Standbys<'_> {
 
     fn action(self, record: &v1::Replication, node: NodeId) -> ReplicaAction {
         let tasks = || users(self.state, record);
-        let is_disposable = self.image(record.id, Some(node)).is_none_or(|image| image.live_volumes.is_empty());
+        let image = self.image(record.id, Some(node));
+        let is_disposable = image.is_none_or(|image| image.live_volumes.is_empty());
         match record.phase() {
             ReplicationPhase::Ended if is_disposable => ReplicaAction::Discard,
             ReplicationPhase::Ended | ReplicationPhase::InDoubt => ReplicaAction::Wait,
@@ -29,7 +30,9 @@ impl Standbys<'_> {
                 ReplicaAction::Wait
             }
             _ if record.standby() == Some(node) => ReplicaAction::Receive,
-            _ if record.primary() != Some(node) && is_disposable && self.has_two_copies(record) => ReplicaAction::Discard,
+            _ if record.primary() != Some(node) && is_disposable && (image.is_some_and(stays_empty) || self.has_two_copies(record)) => {
+                ReplicaAction::Discard
+            }
             _ if record.primary() != Some(node) => ReplicaAction::Wait,
             ReplicationPhase::Promoting => ReplicaAction::Promote,
             ReplicationPhase::Converting if tasks().all(|task| awaits_image(task, record)) => ReplicaAction::Convert,
@@ -56,4 +59,10 @@ impl Standbys<'_> {
         };
         self.is_ready(record.standby()) && self.recovery_point(record).is_some_and(is_recent)
     }
+}
+
+/// Whether a readable image has no snapshot, and its node has stopped receiving.
+fn stays_empty(image: &v1::ReplicaStatus) -> bool {
+    let is_idle = (image.action() == ReplicaAction::Wait && image.done) || image.action() == ReplicaAction::Discard;
+    is_idle && image.term.is_some() && image.newest.is_none() && image.error.is_empty()
 }

@@ -10,7 +10,7 @@ use super::{Standbys, Started, first_volume, host, refusal, slots::users, store,
 use crate::volumes::{
     Decision,
     commands::{self, check_ready, obsolete},
-    moves::{arrivals, companions, describe, mounting_template},
+    moves::{arrivals, describe},
 };
 
 const ACCEPT_LOSS: &str = "add --accept-loss to promote it anyway";
@@ -150,19 +150,13 @@ impl Standbys<'_> {
     pub(super) fn started(self, record: &v1::Replication, node: NodeId) -> Started {
         let copies = self.copies(record);
         let v1::VolumeMove { mut slots, mut warnings, .. } = describe(self.state, &copies, node);
-        let source = copies.first().copied().zip(record.primary().filter(|primary| *primary != node));
-        let others = source.into_iter().flat_map(|(copy, primary)| companions(self.state, copy, primary));
-        for claim in
-            others.filter(|copy| !record.volumes.contains(&copy.name)).flat_map(|copy| self.state.claims_on(&copy.name, copy.node()))
-        {
+        for claim in self.claims_left_behind(record).into_iter().filter(|_| record.primary() != Some(node)) {
             let (slot, name, target) = (claim.slot_name(), &claim.name, host(self.state, record, Some(node)));
-            if mounting_template(self.state, claim).is_some() && self.claims(record).any(|own| own.slot_name() == slot) {
-                slots.retain(|other| *other != slot);
-                warnings.push(format!(
-                    "slot {slot} also needs volume `{name}`, which does not go with `{}`: run `rconctl volume move {name} {target}`",
-                    first_volume(record)
-                ));
-            }
+            slots.retain(|other| *other != slot);
+            warnings.push(format!(
+                "slot {slot} also needs volume `{name}`, which does not go with `{}`: run `rconctl volume move {name} {target}`",
+                first_volume(record)
+            ));
         }
         let replication = Some(self.view(record));
         let change = v1::ReplicationChange { replication, slots, warnings, node_id: id_bytes(node), ..Default::default() };

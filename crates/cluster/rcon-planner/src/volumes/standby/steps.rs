@@ -1,6 +1,6 @@
 //! The leader's next write: it ends the phases that nodes have answered, chooses standbys, and hands over from drained nodes.
 
-use rcon_proto::v1::{self, Availability, ReplicaAction, ReplicationPhase};
+use rcon_proto::v1::{self, ReplicaAction, ReplicationPhase};
 use rcon_types::NodeId;
 
 use super::{GRACE_MS, Standbys, detached, host, slots::users, store, with_nodes};
@@ -115,7 +115,8 @@ impl Standbys<'_> {
         if standby != record.standby() {
             return Some(with_nodes(self.abandon(record, &record.failure), Some(primary), standby));
         }
-        let must_leave = self.state.node(primary)?.availability() == Availability::Drain
+        let must_leave = self.is_drained(Some(primary))
+            && self.claims_left_behind(record).is_empty()
             && (record.failure.is_empty() || self.has_lasted(record, GRACE_MS))
             && self.recovery_point(record).is_some_and(|point| !point.incomplete)
             && self.check_destination(record, standby?).is_ok();

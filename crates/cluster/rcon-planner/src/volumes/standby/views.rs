@@ -2,7 +2,7 @@
 
 use rcon_proto::{
     convert::id_bytes,
-    v1::{self, Availability, ReplicationPhase},
+    v1::{self, ReplicationPhase},
 };
 
 use super::{GRACE_MS, Standbys, first_volume, host, slots, with_nodes};
@@ -136,14 +136,30 @@ impl Standbys<'_> {
         } else if is_active && is_late {
             let lag = point.map_or_else(|| "has no snapshot yet".to_owned(), |_| format!("is {} behind", age(lag_ms)));
             (format!("the standby of volume `{name}` {lag}"), format!("check the link from {source} to {standby}, or {another}"))
-        } else if !record.failure.is_empty() && state.node(primary)?.availability() == Availability::Drain {
-            (
-                format!("volume `{name}` cannot leave the drained node {source}: {}", record.failure),
-                format!("remove the cause, or {another}"),
-            )
         } else {
-            return None;
+            return self.obstacle(record, format!("remove the cause, or {another}")).filter(|_| is_active);
         })
+    }
+
+    /// Why a standby that keeps up cannot take over.
+    fn obstacle(self, record: &v1::Replication, remedy: String) -> Option<(String, String)> {
+        let (name, node) = (first_volume(record), record.standby()?);
+        let [source, standby] = [record.primary(), Some(node)].map(|node| host(self.state, record, node));
+        if !self.is_drained(record.primary()) {
+            // After a hand-over, the old primary needs a moment to remove its volumes.
+            let why = self.check_promotable(record, node).err().filter(|_| self.has_lasted(record, GRACE_MS))?;
+            return Some((format!("the standby of volume `{name}` on node {standby} cannot take over: {why}"), remedy));
+        }
+        let (why, remedy) = match (self.check_destination(record, node), self.claims_left_behind(record).first()) {
+            (Err(why), _) => (format!("node {standby} cannot take it: {why}"), remedy),
+            (_, Some(claim)) => (
+                format!("slot {} also needs volume `{}`", claim.slot_name(), claim.name),
+                format!("run `rconctl volume move {name} {standby}`, then `rconctl volume move {} {standby}`", claim.name),
+            ),
+            _ if record.failure.is_empty() => return None,
+            _ => (record.failure.clone(), remedy),
+        };
+        Some((format!("volume `{name}` cannot leave the drained node {source}: {why}"), remedy))
     }
 
     pub(super) fn why_no_standby(self, record: &v1::Replication) -> String {

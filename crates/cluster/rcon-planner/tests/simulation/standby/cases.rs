@@ -1,11 +1,11 @@
 //! Single cases in the simulated cluster, under its invariants.
 
-use rcon_planner::volumes::{adopt, forget, services_needing, standby::validate};
+use rcon_planner::volumes::{adopt, forget, services_needing, standby::validate, warnings};
 use rcon_proto::v1::{self, Availability, ReplicaAction, ServiceChange, op::Op};
 use rcon_state::State;
 
 use super::world::{VOLUME, World, database};
-use crate::harness::log::node_id;
+use crate::{harness::log::node_id, simulation::host::Volume};
 
 impl World {
     /// The database runs on h1, and with labels has its standby on h2.
@@ -20,6 +20,15 @@ impl World {
     fn expect(&mut self, writers: &[u16], roles: (u16, u16)) {
         (0..80).try_for_each(|_| self.step(false)).unwrap();
         assert_eq!((&self.writers()[..], self.roles()), (writers, roles), "{}", self.describe());
+    }
+
+    #[track_caller]
+    fn expect_problem(&self, text: &str) {
+        assert!(self.standbys().views()[0].problem.contains(text), "{}", self.describe());
+    }
+
+    fn set_availability(&mut self, number: u16, availability: Availability) {
+        self.log.edit_node(number, |node| node.set_availability(availability));
     }
 
     fn fail_over(&mut self) {
@@ -222,4 +231,95 @@ fn a_volume_that_has_lost_its_files_does_not_empty_its_standby() {
     world.promote(Default::default()).unwrap_err();
     world.promote(v1::PromoteVolumeRequest { accept_loss: true, ..Default::default() }).unwrap();
     world.expect(&[2], (2, 3));
+}
+
+#[test]
+fn a_drain_replaces_a_standby_that_cannot_take_over() {
+    let mut world = World::running(true);
+    world.set_availability(2, Availability::Drain);
+    world.expect(&[1], (1, 2));
+    world.set_availability(3, Availability::Pause);
+    world.set_availability(1, Availability::Drain);
+    world.expect(&[], (1, 2));
+    world.expect_problem("node h2 cannot take it");
+    world.set_availability(3, Availability::Active);
+    world.expect(&[3], (3, 1));
+}
+
+#[test]
+fn a_drain_does_not_part_the_volumes_of_a_slot() {
+    let mut world = World::running(true);
+    let spec = database(true).named_volume("seed", "local").container(|container| container.mounts[1].read_only = true);
+    world.log.change(ServiceChange::Update, spec.into());
+    world.expect(&[1], (1, 2));
+    world.set_availability(1, Availability::Drain);
+    world.expect(&[], (1, 2));
+    world.expect_problem("also needs volume `seed`");
+    world.set_availability(1, Availability::Active);
+    world.expect(&[1], (1, 2));
+}
+
+#[test]
+fn a_standby_that_cannot_be_promoted_or_replaced_is_a_problem() {
+    let mut world = World::running(true);
+    world.power_off(3);
+    world.expect(&[1], (1, 2));
+    world.node(2).host.volumes.insert(VOLUME.to_owned(), Volume::new(1));
+    world.expect(&[1], (1, 2));
+    world.expect_problem("it has another volume `data`");
+}
+
+#[test]
+fn a_replaced_standby_keeps_its_image_only_if_that_has_a_snapshot() {
+    let mut world = World::running(true);
+    world.node(3).failing.push(ReplicaAction::Receive);
+    for (standby, images) in [("h3", &[1, 2, 3][..]), ("h2", &[1, 2])] {
+        world.replicate(v1::ReplicateVolumeRequest { standby_node: standby.into(), ..Default::default() }).unwrap();
+        (0..20).try_for_each(|_| world.step(false)).unwrap();
+        assert_eq!(world.images(), images);
+        world.node(2).failing.push(ReplicaAction::Receive);
+    }
+}
+
+#[test]
+fn replicating_again_does_not_restart_the_first_copy() {
+    let mut world = World::running(true);
+    let request = v1::ReplicateVolumeRequest { standby_node: "h3".into(), ..Default::default() };
+    world.replicate(request.clone()).unwrap();
+    let orders = world.standbys().orders(node_id(1));
+    world.replicate(request).unwrap();
+    assert_eq!(world.standbys().orders(node_id(1)), orders);
+}
+
+#[test]
+fn deleting_the_standby_of_a_silent_primary_warns_that_it_gets_a_new_one() {
+    let mut world = World::running(true);
+    world.power_off(1);
+    world.expect(&[], (1, 2));
+    assert!(world.replicate(off(true)).unwrap().change.warnings[0].contains("gets a new standby"));
+    world.expect(&[], (0, 0));
+    world.heal(1);
+    world.expect(&[1], (1, 2));
+}
+
+#[test]
+fn the_hint_of_a_stalled_promotion_names_its_node() {
+    let mut world = World::running(true);
+    world.node(2).failing.push(ReplicaAction::Promote);
+    let started = world.promote(Default::default()).unwrap();
+    world.expect(&[], (2, 1));
+    assert!(format!("{:?}", world.standbys().has_finished(&started)).contains("`rconctl volume promote data h2`"));
+}
+
+#[test]
+fn a_change_warns_of_each_service_that_would_write_beside_a_standby() {
+    let exporter = database(false).named("export").named_volume("dumps", "local").0;
+    let warns =
+        |world: &World, spec: &v1::ServiceSpec| warnings(&world.log.state, None, spec).concat().contains("service `export` cannot run");
+    let mut world = World::running(false);
+    assert!(!warns(&world, &exporter));
+    assert!(warns(&World::running(true), &exporter));
+    world.log.create(exporter);
+    assert!(warns(&world, &database(true).0));
+    assert!(!warns(&world, &database(false).0));
 }

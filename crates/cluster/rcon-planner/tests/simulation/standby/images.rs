@@ -44,6 +44,9 @@ impl Node {
         for order in self.orders.clone() {
             let (record, action) = (order.replication.as_ref().unwrap(), order.action());
             if action == ReplicaAction::Wait {
+                if let Some(Image { status, .. }) = self.images.get_mut(&record.id) {
+                    (status.step, status.action, status.done, status.error) = (record.step, order.action, true, String::new());
+                }
                 continue;
             }
             let mut image = self.images.remove(&record.id).unwrap_or_default();
