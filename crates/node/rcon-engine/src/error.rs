@@ -267,6 +267,7 @@ impl EngineError {
         match self {
             Self::Io { source, .. } => matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded),
             Self::Image(image) => image.is_disk_full(),
+            Self::SnapshotStream(source) => source.to_string().contains(DISK_FULL),
             Self::Store { source, .. } => [DISK_FULL, OVER_QUOTA].iter().any(|text| source.to_string().contains(text)),
             _ => false,
         }

@@ -8,7 +8,10 @@ use std::{
     sync::Mutex,
 };
 
-use nix::mount::{MsFlags, mount};
+use nix::{
+    mount::{MsFlags, mount},
+    unistd::{SysconfVar, sysconf},
+};
 use rcon_disk::{Replace, ignore_missing, preallocate, sync_directory};
 use rcon_types::MutexExt;
 use rustix::fs::{IFlags, StatVfsMountFlags, ioctl_setflags, statvfs};
@@ -18,6 +21,9 @@ use crate::{btrfs, error::EngineError, limits::REPLICA_STEP_BYTES, overlay::unmo
 
 /// Discards would punch holes into the file. Without `ssd`, btrfs delays concurrent syncs to batch them.
 const OPTIONS: &str = "nodiscard,ssd";
+/// The smallest tree node that holds every symbolic link and attribute of ext4. btrfs reserves metadata space in nodes, and with the
+/// default size its own reserve takes most of the first chunk.
+const NODE_BYTES: std::ffi::c_long = 8192;
 
 pub(crate) struct Image {
     pub(crate) file: PathBuf,
@@ -57,7 +63,10 @@ impl Image {
                     ioctl_setflags(&*file, IFlags::NOCOW)?;
                 }
                 extend(file, bytes)?;
-                let made = programs::command("mkfs.btrfs")?.args(["--quiet", "--nodiscard", "--metadata", "single"]).arg(&new).output()?;
+                let page_bytes = sysconf(SysconfVar::PAGE_SIZE)?.unwrap_or(NODE_BYTES);
+                let mut mkfs = programs::command("mkfs.btrfs")?;
+                mkfs.args(["--quiet", "--nodiscard", "--metadata", "single", "--nodesize"]).arg(page_bytes.max(NODE_BYTES).to_string());
+                let made = mkfs.arg(&new).output()?;
                 programs::outcome(made.status, &made.stderr)
             })?;
             sync_directory(&self.directory.join(".."))
