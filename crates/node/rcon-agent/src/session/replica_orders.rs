@@ -27,6 +27,8 @@ pub(crate) struct Progress {
     pub(crate) superseded: CancellationToken,
     /// It has been carried out. With SERVE, that does not include sending.
     pub(crate) done: bool,
+    /// With SERVE: the standby has got a snapshot under this order, or there is none.
+    pub(crate) has_sent: bool,
     pub(crate) failure: Option<Failure>,
     /// The volumes that were in the image at the last change.
     pub(crate) volumes: Vec<String>,
@@ -79,6 +81,11 @@ impl ReplicaOrders {
                 entries.insert(id, progress);
             }
         });
+    }
+
+    /// Withdraws the failure of an earlier attempt, while a long one makes progress.
+    pub(crate) fn clear_failure(&self, id: u64) {
+        self.entries.send_if_modified(|entries| entries.get_mut(&id).and_then(|entry| entry.failure.take()).is_some());
     }
 
     /// Has the images reported.

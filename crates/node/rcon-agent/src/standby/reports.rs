@@ -89,8 +89,9 @@ fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progre
         let (image, action) = (wire::status(*id, &info), entry.order.action());
         // An error makes the leader abandon the other actions, so these report only their own.
         let condition = match action {
-            ReplicaAction::Serve => info.mount_error.or(info.space_error),
-            ReplicaAction::Receive | ReplicaAction::Wait => info.mount_error,
+            // During the first copy, an error makes it choose another standby.
+            ReplicaAction::Serve if entry.has_sent => info.mount_error.or(info.space_error),
+            ReplicaAction::Serve | ReplicaAction::Receive | ReplicaAction::Wait => info.mount_error,
             _ => None,
         };
         let failure = entry.failure.map(|failure| [vec![failure.message], failure.causes].concat().join(": "));
@@ -100,4 +101,28 @@ fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progre
         v1::ReplicaStatus { step, action: action.into(), done: entry.done, error, ..image }
     };
     ids.into_iter().take(MAX_REPLICAS).map(status).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_types::{Failure, FailureKind};
+
+    use super::*;
+    use crate::session::replica_orders::ReplicaOrders;
+
+    #[test]
+    fn a_first_copy_that_makes_progress_reports_no_error() {
+        let (orders, replication) = (ReplicaOrders::default(), Some(v1::Replication { id: 7, ..Default::default() }));
+        orders.replace(vec![v1::ReplicaOrder { action: ReplicaAction::Serve.into(), replication }]);
+        let images = BTreeMap::from([(7, ReplicaInfo { space_error: Some("cannot grow".to_owned()), ..Default::default() })]);
+        let entries = orders.watch();
+        let error = || statuses(&images, &entries.borrow()).remove(0).error;
+        let failure = Some(Failure::new(FailureKind::Unavailable, "not ready"));
+        orders.update(7, Progress { done: true, failure, ..orders.get(7).unwrap() });
+        assert_eq!(error(), "not ready");
+        orders.clear_failure(7);
+        assert_eq!(error(), "");
+        orders.update(7, Progress { has_sent: true, ..orders.get(7).unwrap() });
+        assert_eq!(error(), "cannot grow");
+    }
 }

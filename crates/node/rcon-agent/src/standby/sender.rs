@@ -9,10 +9,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::wire;
-use crate::{cluster::members::Member, peers::client::Peers};
+use crate::{cluster::members::Member, peers::client::Peers, session::replica_orders::ReplicaOrders};
 
 /// Pieces that may wait for the connection.
 const PIECES: usize = 8;
+/// More than the queues and the flow-control window hold, so the standby has accepted a stream that gets this far.
+const ACCEPTED_BYTES: usize = 4 << 20;
 /// After so many increments that btrfs could not transfer, one attempt sends everything.
 const FAILED_INCREMENTS: u32 = 3;
 
@@ -20,14 +22,21 @@ const FAILED_INCREMENTS: u32 = 3;
 pub(super) struct Sender<'a> {
     engine: &'a Engine,
     peers: &'a Peers,
+    orders: &'a ReplicaOrders,
     replication: &'a v1::Replication,
     superseded: &'a CancellationToken,
     failed_increments: u32,
 }
 
 impl<'a> Sender<'a> {
-    pub(super) fn new(engine: &'a Engine, peers: &'a Peers, replication: &'a v1::Replication, superseded: &'a CancellationToken) -> Self {
-        Self { engine, peers, replication, superseded, failed_increments: 0 }
+    pub(super) fn new(
+        engine: &'a Engine,
+        peers: &'a Peers,
+        orders: &'a ReplicaOrders,
+        replication: &'a v1::Replication,
+        superseded: &'a CancellationToken,
+    ) -> Self {
+        Self { engine, peers, orders, replication, superseded, failed_increments: 0 }
     }
 
     /// Takes a snapshot, and returns when the standby has it on disk. It takes none while the standby does not answer.
@@ -41,7 +50,7 @@ impl<'a> Sender<'a> {
                 at_standby.clear();
             }
             let stream = self.engine.send_snapshot(id, snapshot.clone(), at_standby);
-            let sent = self.cancellable(Box::pin(transfer(client, self.head(&snapshot), stream))).await;
+            let sent = self.cancellable(Box::pin(transfer(client, self.head(&snapshot), stream, self.orders))).await;
             // The kind of `EngineError::SnapshotStream`, on either node.
             self.failed_increments += u32::from(sent.as_ref().is_err_and(|failure| failure.kind == FailureKind::InvalidArgument));
             sent?;
@@ -86,13 +95,23 @@ impl<'a> Sender<'a> {
     }
 }
 
-async fn transfer(mut client: StandbyClient<Channel>, head: v1::StandbyHead, mut stream: ArchiveOutput) -> Result<(), Failure> {
+async fn transfer(
+    mut client: StandbyClient<Channel>,
+    head: v1::StandbyHead,
+    mut stream: ArchiveOutput,
+    orders: &ReplicaOrders,
+) -> Result<(), Failure> {
     let (sender, pieces) = mpsc::channel(PIECES);
     let feed = async move {
-        let mut part = Part::Head(head);
+        let (id, mut sent, mut part) = (head.id, 0, Part::Head(head));
         // If nobody listens, the answer says why.
         while sender.send(v1::StandbyPiece { part: Some(part) }).await.is_ok() {
             let Some(data) = stream.recv().await.transpose()? else { break };
+            sent += data.len();
+            if sent >= ACCEPTED_BYTES {
+                orders.clear_failure(id);
+                sent = 0;
+            }
             part = if data.is_empty() { Part::Complete(true) } else { Part::Data(data) };
         }
         Ok::<(), Failure>(())

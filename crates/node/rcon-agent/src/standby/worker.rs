@@ -32,7 +32,7 @@ impl Worker {
         let (action, superseded) = (progress.order.action(), progress.superseded.clone());
         let replication = progress.order.replication.clone().unwrap_or_default();
         let interval = Duration::from_millis(wire::parse_settings(&replication).interval_ms).max(REPLICA_POLL);
-        let mut sender = Sender::new(&self.engine, &self.peers, &replication, &superseded);
+        let mut sender = Sender::new(&self.engine, &self.peers, self.ledger.replica_orders(), &replication, &superseded);
         let (mut backoff, mut failing_since) = (Backoff::new(REPLICA_RETRY.0, REPLICA_RETRY.1), None);
         while !superseded.is_cancelled() {
             let (begun, was_done) = (Instant::now(), progress.done);
@@ -54,12 +54,15 @@ impl Worker {
                         info!(volumes = ?replication.volumes, ?action, "carried out an order for replicated volumes");
                     }
                     (progress.done, progress.failure, failing_since) = (true, None, None);
+                    progress.has_sent = was_done;
                     backoff.reset();
                     if was_done { interval.saturating_sub(begun.elapsed()) } else { Duration::ZERO }
                 }
                 Err(failure) => {
-                    let is_lasting =
-                        failing_since.get_or_insert_with(Instant::now).elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
+                    // A long conversion is not tried twice while its tasks are stopped.
+                    let is_conversion = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert);
+                    let since = failing_since.get_or_insert(if is_conversion { begun } else { Instant::now() });
+                    let is_lasting = since.elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
                     if is_lasting && progress.failure.is_none() {
                         warn!(volumes = ?replication.volumes, ?action, %failure, "an order for replicated volumes keeps failing");
                     } else {
@@ -67,8 +70,7 @@ impl Worker {
                     }
                     // The leader abandons a conversion on this report, and must not find it done after all. A stream that did not fit
                     // is too costly to repeat at once.
-                    let must_wait = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert)
-                        || (was_done && failure.kind == FailureKind::ResourceExhausted);
+                    let must_wait = is_conversion || (was_done && failure.kind == FailureKind::ResourceExhausted);
                     progress.failure = is_lasting.then_some(failure);
                     if is_lasting && must_wait { REPLICA_LONG_RETRY } else { backoff.advance() }
                 }
