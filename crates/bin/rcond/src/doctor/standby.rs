@@ -9,7 +9,7 @@ pub fn finding(data_dir: &Path) -> Finding {
     let directory = data_dir.join("replicas");
     let files = fs::read_dir(&directory).into_iter().flatten().flatten().filter_map(|entry| entry.metadata().ok());
     let mebibytes = files.filter(fs::Metadata::is_file).map(|file| file.len()).sum::<u64>() >> 20;
-    match (rcon_engine::replica_support(), mebibytes) {
+    match (rcon_engine::replica_support(data_dir), mebibytes) {
         (Ok(()), 0) => Finding::ok("standby", "this host can hold volumes with a standby"),
         (Ok(()), _) => Finding::ok("standby", format!("replicated volumes and standbys take {mebibytes} MiB in `{}`", directory.display())),
         (Err(reason), 0) => Finding::ok("standby", format!("this host cannot hold volumes with a standby: {reason}")),

@@ -243,7 +243,7 @@ impl Presence {
         }
         says.engine_version = self.version.to_owned();
         says.policy_support = Some(self.policy_support.current());
-        let lack = rcon_engine::replica_support().err();
+        let lack = rcon_engine::replica_support(&self.data_dir).err();
         says.standby_support = Some(v1::StandbySupport { usable: lack.is_none(), reason: lack.unwrap_or_default() });
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();

@@ -8,11 +8,17 @@ use std::{
 
 use super::loop_device::CONTROL;
 
+/// `ZFS_SUPER_MAGIC` of OpenZFS.
+const ZFS_MAGIC: rustix::fs::FsWord = 0x2fc1_2fc1;
+
 /// Whether this host can hold volumes with a standby. It loads no module.
 ///
 /// # Errors
 /// What the host lacks.
-pub fn replica_support() -> Result<(), String> {
+pub fn replica_support(data_dir: &Path) -> Result<(), String> {
+    if rustix::fs::statfs(data_dir).is_ok_and(|found| found.f_type == ZFS_MAGIC) {
+        return Err("its data directory is on ZFS, which cannot allocate the space of an image".to_owned());
+    }
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let module = format!("/lib/modules/{}/kernel/fs/btrfs", read("/proc/sys/kernel/osrelease").trim_end());
     if !read("/proc/filesystems").contains("\tbtrfs\n") && !fs::read_dir(module).is_ok_and(|mut files| files.next().is_some()) {

@@ -75,7 +75,7 @@ impl Host {
     /// A host that can hold replicas. Its data directory is an ext4 of its own, whose unmount takes their mounts along.
     pub fn for_replicas() -> Option<Self> {
         let host = Self::new()?;
-        rcon_engine::replica_support().inspect_err(|reason| eprintln!("SKIPPED: {reason}")).ok()?;
+        rcon_engine::replica_support(&host.data_dir()).inspect_err(|reason| eprintln!("SKIPPED: {reason}")).ok()?;
         assert!(host.on_disk(&["mkfs.ext4", "-q"], "loop"));
         Some(host)
     }
