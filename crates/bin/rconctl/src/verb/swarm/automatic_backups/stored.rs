@@ -66,10 +66,16 @@ fn choose<'a>(all: &BTreeSet<&'a BackupName>, wanted: Option<&BackupName>) -> Re
         let failure = Failure::new(FailureKind::InvalidArgument, "these hosts have backups of several clusters");
         return Err(failure.hint(format!("add the name of the one to restore: {}", names.join(" or "))));
     }
-    newest.into_values().next().ok_or_else(|| {
+    let last = newest.into_values().next().ok_or_else(|| {
         let what = if wanted.is_some() { "that backup" } else { "an automatic backup" };
         Failure::new(FailureKind::NotFound, format!("none of these hosts has {what}")).hint("give --from HOST for each surviving node")
-    })
+    })?;
+    // Two restores from one epoch begin two histories with the same epoch, and the abandoned one may have got further.
+    let later = all.iter().filter(|name| wanted.is_none() && name.created_s > last.created_s).max_by_key(|name| name.created_s);
+    let Some(later) = later else { return Ok(last) };
+    let why = "it is unclear which backup is the newest: the cluster was restored to an earlier state, or a manager's clock was wrong";
+    let hint = format!("add the name of the one to restore: {later} has the latest time, and {last} the most changes");
+    Err(Failure::new(FailureKind::InvalidArgument, why).hint(hint))
 }
 
 async fn download(agent: &Agent, name: &BackupName, keys: &[PrivateKey]) -> Result<Vec<u8>, Report> {
@@ -93,5 +99,14 @@ mod tests {
         assert!(choose(&[&new, &other].into(), None).unwrap_err().message.contains("several clusters"));
         assert_eq!(choose(&[&new, &old, &other].into(), Some(&old)).unwrap(), &old);
         assert!(choose(&[&new].into(), Some(&old)).is_err());
+    }
+
+    #[test]
+    fn the_backup_of_an_abandoned_restore_is_not_taken_for_the_newest() {
+        let [abandoned, current] =
+            ["02T030405Z_a_2_900", "09T030405Z_a_2_150"].map(|id| format!("2026-01-{id}_scheduled.age").parse::<BackupName>().unwrap());
+        let all = BTreeSet::from([&abandoned, &current]);
+        assert!(choose(&all, None).unwrap_err().hint.unwrap().contains(&format!("{current} has the latest time")));
+        assert_eq!(choose(&all, Some(&abandoned)).unwrap(), &abandoned);
     }
 }
