@@ -76,6 +76,12 @@ fn fingerprint(state: &State) -> Bytes {
             digest.update(format!("{node} {} {} {} {}", claim.name, claim.service, claim.slot, claim.started));
         }
     }
+    for (id, service) in state.services() {
+        let container = service.spec.as_ref().and_then(|spec| spec.task.as_ref()?.container.as_ref());
+        if let Some(login) = container.and_then(|container| state.service_login(id, &container.image)) {
+            digest.update(login.encode_to_vec());
+        }
+    }
     state.replications().for_each(|replication| digest.update(replication.encode_to_vec()));
     if let Some(alerting) = state.alerting() {
         digest.update(format!("{} {} {} {}", alerting.alert_url, alerting.heartbeat_url, alerting.format, alerting.delay_ms));

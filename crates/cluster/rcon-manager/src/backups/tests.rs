@@ -86,3 +86,20 @@ fn backups_go_to_managers_first_behind_nat_last_and_never_to_an_older_release() 
     let chosen: Vec<NodeId> = plan::candidates(&fixture.state, manager).into_iter().map(|(node, _)| node).collect();
     assert_eq!(chosen, [manager, nodes[0], nodes[3], nodes[1]]);
 }
+
+#[test]
+fn a_new_registry_login_makes_a_backup_due() {
+    let (mut fixture, nodes) = four_nodes();
+    let service = fixture.add_service("web", &[], None);
+    record(&mut fixture, &nodes[..3], START);
+    let container = fixture.state.service(service).and_then(|service| service.spec.clone()?.task?.container).unwrap();
+    let image = rcon_types::registry::ImageParts::of(&container.image);
+    fixture.apply(vec![v1::op::Op::PutRegistryLogin(v1::RegistryLogin {
+        host: image.host.into(),
+        repository: image.repository.into(),
+        service_id: convert::id_bytes(service),
+        user: "deploy".to_owned(),
+        secret: "rotated".to_owned(),
+    })]);
+    assert_eq!(due_soon(&fixture, START), Some(Reason::Change));
+}
