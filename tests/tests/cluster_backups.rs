@@ -131,7 +131,7 @@ fn age_reads_a_backup_and_restore_refuses_one_that_no_manager_wrote() {
         return;
     }
     let on_h1 = |line: &str, expected: &str| assert_prints(&cluster, "h1", line, expected);
-    run("rconctl swarm update --backup-key ours.key");
+    on_h1("rconctl swarm update --backup-key ours.key", "only one node has the backup");
     on_h1("rconctl swarm backup --status", run("age-keygen -y ours.key").trim());
     run("age-keygen -o key && age-keygen -y key >public && rconctl swarm update --backup-key key && rconctl swarm backup -o manual");
     on_h1("! rconctl swarm update --backup-key public", "the private one is needed");

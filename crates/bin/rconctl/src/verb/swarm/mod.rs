@@ -1,7 +1,7 @@
 //! `rconctl swarm`: creating, joining and leaving a cluster.
 
 mod alerts;
-mod automatic_backups;
+pub mod automatic_backups;
 mod backup;
 mod backup_key;
 mod ca;

@@ -26,6 +26,20 @@ pub async fn cluster(agent: &Agent) -> Result<v1::Cluster, Report> {
     Ok(answer(agent.control().get_cluster(v1::GetClusterRequest::default())).await?.cluster.unwrap_or_default())
 }
 
+/// Whether the cluster could back itself up, and nobody has turned that on or off.
+pub const fn is_unconfigured(cluster: &v1::Cluster) -> bool {
+    cluster.backup_status.is_none() && cluster.feature_level >= BACKUPS_LEVEL
+}
+
+/// Warns of such a cluster. It needs no quorum.
+pub async fn warn_if_unconfigured(agent: &Agent) {
+    let read = answer(agent.control().get_cluster(v1::GetClusterRequest { stale: true })).await;
+    if read.is_ok_and(|read| read.cluster.as_ref().is_some_and(is_unconfigured)) {
+        let remedy = "`rconctl swarm update --backup-key FILE` turns them on, and `--backup-key ''` ends this warning";
+        warnings(&[format!("the cluster has no automatic backups; {remedy}")]);
+    }
+}
+
 /// Fails where the managers would ignore a request about backups.
 pub async fn require_support(agent: &Agent) -> Result<(), Report> {
     older_daemon::require_level(agent, BACKUPS_LEVEL, "back itself up").await
@@ -60,6 +74,8 @@ pub async fn wait(agent: &Agent) -> Result<v1::BackupStatus, Report> {
 pub async fn show(agent: &Agent, status: &v1::BackupStatus) -> Outcome {
     if !status.error.is_empty() {
         warnings(std::slice::from_ref(&status.error));
+    } else if status.node_ids.len() == 1 {
+        warnings(&["only one node has the backup; copy `backups` from its data directory to another machine regularly".to_owned()]);
     }
     if status.created_ms == 0 {
         return line("There is no backup yet.");

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use rcon_compat::text::id_text;
-use rcon_proto::backups::BACKUPS_LEVEL;
 use rcon_provision::{Action, Host, Plan};
 use rcon_types::{Failure, id::ClusterKind};
 
@@ -16,7 +15,7 @@ use crate::{
     endpoint::contexts,
     output::{line, warnings},
     report::{Report, invalid},
-    verb::swarm::automatic_backups::{cluster, key_file, request, require_support},
+    verb::swarm::automatic_backups::{cluster, is_unconfigured, key_file, request, require_support},
 };
 
 /// How long the leader may take to raise the feature level after an upgrade.
@@ -39,7 +38,7 @@ pub async fn before_upgrade(managers: &Managers<'_>, plan: &Plan, hosts: &[Host]
 
 /// Whether [`turn_on`] would change the cluster as it is now.
 pub async fn would_turn_on(managers: &Managers<'_>) -> bool {
-    managers.ask(cluster).await.is_ok_and(|known| known.backup_status.is_none() && known.feature_level >= BACKUPS_LEVEL)
+    managers.ask(cluster).await.is_ok_and(|known| is_unconfigured(&known))
 }
 
 /// Creates a key beside the contexts, and waits for the first backup. An operator's earlier choice stays.
