@@ -121,6 +121,27 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
     nothing_more();
 }
 
+#[test]
+#[ignore = "boots a Debian; `./dev test --only package` runs it"]
+fn an_upgrade_by_hand_makes_a_backup_and_a_removal_unmounts_replicas() {
+    let Some(debian) = machine_can().then(|| Debian::boot(1)).flatten() else { return };
+    let run = |line: &str| debian.run("h1", line).unwrap();
+    let backups = || run("ls /var/lib/rcond/backups | grep -c requested");
+    package("0.2.0", &debian.shared("h1"));
+    run("dpkg -i /shared/*.deb && rconctl swarm init --advertise-addr 10.99.0.11 && rconctl swarm update --backup-key /root/key");
+    let unpack = "dpkg-deb --fsys-tarfile /shared/*.deb | tar -C / -x ./usr/bin/rcond && systemctl restart rcond";
+    for (line, expected) in [("systemctl restart rcond", "1"), (unpack, "2"), ("dpkg -i /shared/*.deb", "3")] {
+        eventually("the manager leads", || debian.run("h1", "rconctl swarm backup --status"));
+        run(line);
+        assert_eq!(backups(), expected, "{line}: {}", run("journalctl --unit rcond --lines 40"));
+    }
+
+    // This host has no loop devices.
+    run("systemctl stop rcond && cd /var/lib/rcond && mkdir -p replicas/01 volumes/db/_data && mount -t tmpfs image replicas/01 && \
+         mount --bind replicas/01 volumes/db/_data");
+    assert_eq!(run("dpkg -r rcon >/dev/null && { grep ^image /proc/mounts || true; }"), "");
+}
+
 fn ensure_page(debian: &Debian) {
     let page = eventually("the page is there", || debian.run("h1", "wget -T 5 -qO- http://127.0.0.1:8080"));
     assert_eq!(page, "a page");

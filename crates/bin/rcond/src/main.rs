@@ -30,6 +30,7 @@ mod logging;
 mod node;
 mod reference;
 mod remap;
+mod replica_mounts;
 mod roles;
 mod shared_port;
 mod shutdown;

@@ -177,7 +177,7 @@ pub fn unpack(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond clear`: for the end of a package.
 #[derive(Debug, Parser)]
-#[command(name = "rcond clear", version = rcon_version::VERSION, about = "Remove the networks of a stopped rcond from this host's kernel")]
+#[command(name = "rcond clear", version = rcon_version::VERSION, about = "Remove the networks and standby mounts of a stopped rcond from this host's kernel")]
 struct ClearFlags {
     /// The daemon's configuration file
     #[arg(long, default_value = "/etc/rcond/rcond.toml")]
@@ -196,8 +196,9 @@ pub fn clear(arguments: Vec<OsString>) -> ExitCode {
         let options = rcon_net::Options { private_key_file: config.data_dir.join("identity/wireguard.key"), run_dir: config.run_dir };
         let net = rcon_net::HostNet::open(options).map_err(|error| error.failure())?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let unmounted = crate::replica_mounts::unmount_all(&config.data_dir);
         runtime.block_on(net.destroy()).map_err(|error| error.failure())?;
-        Ok(())
+        unmounted
     };
     finish(run())
 }

@@ -1,0 +1,45 @@
+//! Unmounts the images of volumes with a standby, which outlive the daemon and would keep its data directory from being removed.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+use nix::mount::{MntFlags, umount2};
+
+/// The images keep their data, and the next daemon mounts them again.
+pub fn unmount_all(data_dir: &Path) -> anyhow::Result<()> {
+    let Ok(data_dir) = data_dir.canonicalize() else { return Ok(()) };
+    let table = fs::read("/proc/self/mounts").context("could not list the mounts")?;
+    for point in mount_points(&String::from_utf8_lossy(&table), &data_dir) {
+        umount2(&point, MntFlags::MNT_DETACH).with_context(|| format!("could not unmount `{}`", point.display()))?;
+    }
+    Ok(())
+}
+
+/// The images and their bind mounts in the data directory, the latest first.
+fn mount_points(table: &str, data_dir: &Path) -> Vec<PathBuf> {
+    let lines = table.lines().rev().map(|line| line.split(' '));
+    let mounts: Vec<_> =
+        lines.filter_map(|mut fields| Some((fields.next()?, PathBuf::from(fields.next()?.replace(r"\040", " "))))).collect();
+    let replicas = data_dir.join("replicas");
+    let is_image = |device: &str| mounts.iter().any(|(other, point)| *other == device && point.parent() == Some(replicas.as_path()));
+    mounts.iter().filter(|(device, point)| point.starts_with(data_dir) && is_image(device)).map(|(_, point)| point.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_replicas_and_their_volumes_are_unmounted() {
+        let table = r"/dev/loop0 /a\040b btrfs rw 0 0
+/dev/sdb /a\040b/replicas ext4 rw 0 0
+/dev/loop1 /a\040b/replicas/01 btrfs rw 0 0
+/dev/loop1 /a\040b/volumes/db/_data btrfs rw 0 0
+/dev/loop1 /mnt btrfs rw 0 0
+/dev/loop2 /a\040b/volumes/own/_data btrfs rw 0 0";
+        assert_eq!(mount_points(table, Path::new("/a b")), ["/a b/volumes/db/_data", "/a b/replicas/01"].map(PathBuf::from));
+    }
+}
