@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::ensure;
-use rcon_lab::{Binaries, Daemon, HostOptions, Lab, LabName, LabOptions, rootfs};
+use rcon_lab::{Binaries, Daemon, DataDisk, HostOptions, Lab, LabName, LabOptions, rootfs};
 
 use crate::condition::eventually;
 use crate::rconctl::Rconctl;
@@ -62,7 +62,18 @@ impl Cluster {
 
     /// A cluster of that many managers, ready, h1 the first of them.
     pub fn up(managers: usize) -> Self {
-        let cluster = Self::hosts(managers);
+        Self::up_with(vec![HostOptions::default(); managers])
+    }
+
+    /// Hosts with empty disks of their own, for a test that counts problems: the machine's disk may be full enough to be one.
+    pub fn own_disks(count: usize) -> Vec<HostOptions> {
+        vec![HostOptions { data: DataDisk::Small { mebibytes: 2048 }, ..HostOptions::default() }; count]
+    }
+
+    /// [`Self::up`] with hosts of other kinds.
+    pub fn up_with(hosts: Vec<HostOptions>) -> Self {
+        let managers = hosts.len();
+        let cluster = Self::hosts_with(hosts);
         cluster.init();
         for number in 2..=managers {
             cluster.join(&format!("h{number}"), "manager");

@@ -17,7 +17,7 @@ fn expect(cluster: &Cluster, verb: &str, code: i32, parts: &[&str]) {
 
 #[test]
 fn status_lists_the_problems_worst_first_and_its_exit_code_has_their_severity() {
-    let Some(cluster) = machine_can().then(|| Cluster::one_manager(2)) else { return };
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager_with(Cluster::own_disks(2))) else { return };
     ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
     let h1 = cluster.rconctl("h1");
     let create = |flags: &str, script: &str| {

@@ -37,7 +37,7 @@ fn every_verb_prints_what_the_transcript_says() {
     if !machine_can() || !Registry::is_installed() {
         return;
     }
-    let cluster = Cluster::up(1);
+    let cluster = Cluster::up_with(Cluster::own_disks(1));
     cluster.import_image("h1");
     let _registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::Password);
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcript.txt");

@@ -28,7 +28,7 @@ fn expect_status(cluster: &Cluster, text: &str) {
 
 #[test]
 fn a_test_alert_arrives_in_each_format_and_its_url_stays_secret() {
-    let Some(cluster) = machine_can().then(|| Cluster::one_manager(2)) else { return };
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager_with(Cluster::own_disks(2))) else { return };
     let (h1, receiver) = (cluster.rconctl("h1"), Receiver::start(&cluster, 2));
     let (test, url) = (["swarm", "update", "--alert-test"], receiver.url.replace("//", "//user:pass@"));
     assert!(h1.fail(&test).unwrap().contains("--alert-url"));
@@ -80,7 +80,7 @@ fn a_test_alert_arrives_in_each_format_and_its_url_stays_secret() {
 
 #[test]
 fn the_loss_of_a_host_is_one_alert_also_across_a_change_of_leader() {
-    let Some(cluster) = machine_can().then(|| Cluster::up(3)) else { return };
+    let Some(cluster) = machine_can().then(|| Cluster::up_with(Cluster::own_disks(3))) else { return };
     cluster.import_image("h1");
     let (h3, receiver, heartbeat) = (cluster.rconctl("h3"), Receiver::start(&cluster, 3), Receiver::start(&cluster, 3));
     let create = |name: &str, host: &str, flags: &str| {
@@ -118,7 +118,7 @@ fn the_loss_of_a_host_is_one_alert_also_across_a_change_of_leader() {
 #[test]
 fn crashes_failed_jobs_and_full_disks_are_reported_once_a_hanging_receiver_answers() {
     let small = HostOptions { data: DataDisk::Small { mebibytes: 128 }, ..HostOptions::default() };
-    let Some(cluster) = machine_can().then(|| Cluster::one_manager_with(vec![HostOptions::default(), small])) else { return };
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager_with([Cluster::own_disks(1), vec![small]].concat())) else { return };
     cluster.import_image("h1");
     let (h1, receiver, heartbeat) = (cluster.rconctl("h1"), Receiver::start(&cluster, 1), Receiver::start(&cluster, 1));
     receiver.answer(None);

@@ -6,7 +6,9 @@ use super::{Receiver, expect_status};
 
 #[test]
 fn a_missing_standby_is_an_alert_and_a_lost_primary_is_part_of_that_of_its_host() {
-    let Some(cluster) = (machine_can() && Standby::is_supported()).then(|| Cluster::one_manager(2)) else { return };
+    let Some(cluster) = (machine_can() && Standby::is_supported()).then(|| Cluster::one_manager_with(Cluster::own_disks(2))) else {
+        return;
+    };
     cluster.import_image("h2");
     let (h1, receiver) = (cluster.rconctl("h1"), Receiver::start(&cluster, 1));
     h1.line("node update --availability drain h1").unwrap();

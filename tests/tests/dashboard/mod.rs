@@ -43,7 +43,7 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     if !machine_can() || !Browser::is_installed() {
         return;
     }
-    let cluster = Cluster::hosts(3);
+    let cluster = Cluster::hosts_with(Cluster::own_disks(3));
     // Managers refuse such names for nodes, services and containers, but a host outside a cluster can have one.
     rename_h1(&cluster, HOSTILE);
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
