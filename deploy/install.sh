@@ -7,7 +7,7 @@ set -eu
 published_at=
 
 fail() {
-    printf 'error: %s\n  hint: %s\n' "$1" "$2" >&2
+    printf 'error: %s\n  hint: %s\n' "$1" "$2" | sed 's|://[^/]*@|://|' >&2 # without a mirror's login
     exit 1
 }
 
@@ -22,7 +22,10 @@ main() {
     url=${url%/}
     case $url in
         https://*) protocols='=https' ;;
-        http://*) protocols='=http,https' ;;
+        http://*)
+            protocols='=http,https'
+            echo 'warning: the release is downloaded without TLS, so its checksums do not protect against tampering' >&2
+            ;;
         *) fail "the URL of the release is not known" "set RCON_RELEASE_URL to the https:// address of the directory with its SHA256SUMS" ;;
     esac
     target=$(uname -sm | sed 's/Linux /linux-/; s/Darwin /macos-/; s/arm64/aarch64/')

@@ -78,6 +78,19 @@ fn the_tools_that_deploy_is_for_understand_it() {
 }
 
 #[test]
+fn the_installer_warns_of_http_and_does_not_show_the_login_of_its_mirror() {
+    let (directory, server) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://me:hunter2@{}", server.local_addr().unwrap());
+    drop(server);
+    let mut shell = Command::new("sh");
+    shell.arg(file("deploy/install.sh")).env("RCON_RELEASE_URL", url).env("RCON_INSTALL_DIR", directory.path()).env("no_proxy", "*");
+    let output = shell.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("could not download http://127.0.0.1:"), "{said}");
+    assert!(said.contains("without TLS") && !said.contains("hunter2"), "{said}");
+}
+
+#[test]
 fn actionlint_accepts_the_workflow() {
     let Ok(binaries) = rcon_lab::Binaries::find().inspect_err(|error| eprintln!("SKIPPED: {error}")) else { return };
     check(Command::new(binaries.directory().with_file_name("actionlint/bin/actionlint")).arg(file(".github/workflows/ci.yml")));

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use tokio::{io::AsyncReadExt, process::Command};
 
 use super::limits;
+use crate::output::warnings;
 
 const CHECKSUMS: &str = "SHA256SUMS";
 
@@ -33,6 +34,9 @@ impl Release {
 
     /// Its packages, at least one.
     pub async fn packages(&self) -> Result<Vec<ReleaseFile>, Failure> {
+        if self.0.starts_with("http:") {
+            warnings(&["the release is downloaded without TLS, so its checksums do not protect against tampering".to_owned()]);
+        }
         let mut text = Vec::new();
         let fetched = self.fetch(CHECKSUMS, limits::MAX_CHECKSUMS_BYTES, limits::CHECKSUMS, &mut text).await;
         fetched.map_err(|error| self.failure(CHECKSUMS, error))?;
@@ -82,9 +86,29 @@ impl Release {
         Ok(hex::encode(digest.finalize()))
     }
 
+    /// The URL for messages, which end up in the logs of CI.
+    fn without_login(&self) -> String {
+        let (scheme, rest) = self.0.split_once("://").unwrap_or_default();
+        let host = rest.split('/').next().and_then(|authority| authority.rfind('@')).map_or(0, |at| at + 1);
+        format!("{scheme}://{}", &rest[host..])
+    }
+
     fn failure(&self, name: &str, why: impl Display) -> Failure {
         Failure::new(FailureKind::FailedPrecondition, why.to_string())
-            .during(format!("could not download {}/{name}", self.0))
+            .during(format!("could not download {}/{name}", self.without_login()))
             .hint("give --package the URL under which a release has its SHA256SUMS, or a local directory with its packages")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_download_does_not_show_the_login_of_its_mirror() {
+        for url in ["https://me:hunter2@mirror.test/rcon@1", "https://mirror.test/rcon@1/"] {
+            let shown = format!("{:?}", Release::at(url).unwrap().failure("file", "404"));
+            assert!(shown.contains("https://mirror.test/rcon@1/file") && !shown.contains("hunter2"), "{shown}");
+        }
     }
 }
