@@ -74,9 +74,7 @@ async fn send(request: RequestBuilder, url: &Url) -> Result<(), SendError> {
         if error.is_timeout() {
             return SendError::new(&format!("the receiver did not answer within {} s", limits::REQUEST_TIMEOUT.as_secs()));
         }
-        // An error of TLS names the host, which is the secret part with some receivers.
-        let cause = root_cause(&error.without_url()).replace(url.host_str().unwrap_or("HOST"), "HOST");
-        SendError::new(&format!("the request failed: {cause}"))
+        SendError::new(&explain(&root_cause(&error.without_url()), url))
     })?;
     let status = response.status();
     if status.is_success() {
@@ -85,4 +83,24 @@ async fn send(request: RequestBuilder, url: &Url) -> Result<(), SendError> {
     let note = if status.is_redirection() { ", and redirects are not followed" } else { "" };
     let retry_after = retry_after(response.headers()).unwrap_or_default().min(limits::MAX_RETRY_AFTER);
     Err(SendError { reason: format!("the receiver answered {status}{note}"), retry_after })
+}
+
+fn explain(cause: &str, url: &Url) -> String {
+    if cause.contains("UnknownIssuer") {
+        return "the receiver's certificate is from an unknown CA; add that CA to the system's trust store on each manager".to_owned();
+    }
+    // An error of TLS names the host, which is the secret part with some receivers.
+    format!("the request failed: {}", cause.replace(url.host_str().unwrap_or("HOST"), "HOST"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_receivers_unknown_ca_has_a_remedy_and_its_host_is_not_named() {
+        let url = parse("https://secret.test/").unwrap();
+        assert!(explain("invalid peer certificate: UnknownIssuer", &url).contains("trust store"));
+        assert_eq!(explain("not valid for secret.test", &url), "the request failed: not valid for HOST");
+    }
 }
