@@ -232,6 +232,23 @@ fn two_of_three_managers_can_be_demoted_in_one_command() {
 }
 
 #[test]
+fn a_manager_can_leave_as_soon_as_it_is_demoted() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::up(3);
+    // A follower, then the leader.
+    for host in ["h3", "h1"] {
+        let refusal = cluster.rconctl(host).fail(&["swarm", "leave"]).unwrap();
+        assert!(refusal.contains("may need it for its quorum"), "{refusal}");
+        cluster.rconctl("h2").run(&["node", "demote", host]).unwrap();
+        cluster.rconctl(host).run(&["swarm", "leave"]).unwrap();
+    }
+    leads_alone(&cluster, "h2");
+    assert_eq!(cluster.rconctl("h2").nodes().unwrap().len(), 1);
+}
+
+#[test]
 fn a_manager_that_leaves_by_force_takes_no_quorum_with_it() {
     if !machine_can() {
         return;

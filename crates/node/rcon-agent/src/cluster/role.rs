@@ -68,6 +68,13 @@ impl RoleInputs {
     }
 }
 
+/// What the other managers have this one down for.
+pub(super) async fn standing(view: &View) -> Result<v1::StandingResponse, Failure> {
+    let link = &view.link;
+    let ask = |channel: Channel, request| async move { CertificateAuthorityClient::new(channel).standing(request).await };
+    link.ask_in_turn(link.candidates(), limits::MANAGER_ATTEMPT, v1::StandingRequest {}, ask).await
+}
+
 impl Follower {
     /// Runs for as long as the node is a member.
     pub async fn run(mut self) {
@@ -112,7 +119,7 @@ impl Follower {
     async fn decide(&mut self, random: u32) -> Result<Duration, Failure> {
         let mut pause = LOOK;
         if let Some(raft_id) = self.side.raft_id() {
-            match self.standing().await {
+            match standing(&self.view).await {
                 // Raft has let it go. Its log is of the past, also where it is to be a manager again: that it will be under another id.
                 Ok(standing) if standing.raft_id != raft_id => {
                     info!("this manager was removed from Raft");
@@ -197,13 +204,6 @@ impl Follower {
         self.unserved = served.is_err().then_some(entry);
         self.trouble.send_replace(served.clone().err());
         served
-    }
-
-    /// What the other managers have this one down for.
-    async fn standing(&self) -> Result<v1::StandingResponse, Failure> {
-        let link = &self.view.link;
-        let ask = |channel: Channel, request| async move { CertificateAuthorityClient::new(channel).standing(request).await };
-        link.ask_in_turn(link.candidates(), limits::MANAGER_ATTEMPT, v1::StandingRequest {}, ask).await
     }
 
     async fn renew(&self) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 
 use super::{Membership, View};
 use crate::{
-    cluster::{duplicate, settings::NodeSettings},
+    cluster::{duplicate, role::standing, settings::NodeSettings},
     file, limits,
     network::helpers::tunnel_state,
     session::withdrawals::Scope,
@@ -31,7 +31,7 @@ impl Membership {
         // The cluster would remove the original of a copy, and has no consent to give to a node that it has removed.
         if let Some(view) = view.as_ref().filter(|view| !is_copy && !*view.removed.borrow()) {
             if !force {
-                self.may_leave(view)?;
+                Box::pin(self.may_leave(view)).await?;
             }
             withdrawal.insert(self.parts.withdrawals.request(Scope::Node)).wait(limits::LEAVE_DRAIN).await;
             let goodbye = self.say_goodbye(view, force).await;
@@ -53,8 +53,15 @@ impl Membership {
         Ok(())
     }
 
-    fn may_leave(&self, view: &View) -> Result<(), Failure> {
-        if view.identity.role() == Role::Manager {
+    /// Whether this manager was demoted. Its certificate follows only after it has left Raft, and its assignments may lag too.
+    async fn is_demoted(&self, view: &View) -> bool {
+        let is_known = self.parts.ledger.current().node.as_ref().is_some_and(|node| node.role() == v1::Role::Worker);
+        // Another manager has the last word when this node asks to leave.
+        !view.link.candidates().is_empty() && (is_known || standing(view).await.is_ok_and(|answer| answer.role() == v1::Role::Worker))
+    }
+
+    async fn may_leave(&self, view: &View) -> Result<(), Failure> {
+        if view.identity.role() == Role::Manager && !self.is_demoted(view).await {
             return Err(Failure::new(
                 FailureKind::FailedPrecondition,
                 "this node is a manager, and the cluster may need it for its quorum",
