@@ -82,6 +82,8 @@ pub(crate) struct Peer {
     secret: x25519::StaticSecret,
     limiter: Arc<RateLimiter>,
     on_demand: AtomicBool,
+    /// Whether it has ever been without a configured endpoint. The path that was found then may close without keepalives.
+    needs_keepalives: AtomicBool,
     /// Whether it has a session, or a handshake is in progress.
     is_active: AtomicBool,
     repeats: Mutex<Repeats>,
@@ -172,6 +174,7 @@ impl Peer {
             secret: identity.secret.clone(),
             limiter: Arc::clone(limiter),
             on_demand: AtomicBool::new(false),
+            needs_keepalives: AtomicBool::new(false),
             is_active: AtomicBool::new(false),
             repeats: Mutex::default(),
             sending: ArcSwapOption::empty(),
@@ -196,6 +199,7 @@ impl Peer {
     /// The same node under the keys it had before, or we had, goes on in this one: its sessions serve until there is one of the new keys.
     pub(crate) fn succeeding(mut self, before: &Self) -> Self {
         self.inherit(before.legacy());
+        self.needs_keepalives.store(before.needs_keepalives.load(Ordering::Relaxed), Ordering::Relaxed);
         let is_unchanged = self.configured.load().is_none() || same_address(&before.configured, &self.configured);
         if let Some(endpoint) = before.endpoint.load_full().filter(|_| is_unchanged) {
             self.endpoint.store(Some(endpoint));
@@ -265,9 +269,10 @@ impl Peer {
         self.heritage().find(|inherited| inherited.seals).map(|inherited| inherited.session)
     }
 
-    /// Chooses whether a session is kept only while there is traffic. A peer without a configured endpoint always keeps one, as NAT needs that.
+    /// Chooses whether a session is kept only while there is traffic. A peer that needs keepalives always keeps one.
     pub(crate) fn set_on_demand(&self, on_demand: bool) {
-        self.on_demand.store(on_demand && self.configured.load().is_some(), Ordering::Relaxed);
+        self.needs_keepalives.fetch_or(self.configured.load().is_none(), Ordering::Relaxed);
+        self.on_demand.store(on_demand && !self.needs_keepalives.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// Whether it needs no handshake and no timer until there is traffic.

@@ -45,7 +45,7 @@ fn packets_follow_an_update_also_after_the_tunnel_was_killed() {
     let host = &mut lab.hosts[0];
     assert!(!host.container.pings("10.0.0.2"));
     let stored = host.directory.path().join("tables.json");
-    let is_stored = || serde_json::from_slice::<Tables>(&std::fs::read(&stored).unwrap()).unwrap() == without;
+    let is_stored = || std::fs::read(&stored).is_ok_and(|bytes| serde_json::from_slice::<Tables>(&bytes).unwrap() == without);
     eventually("the large change is stored as whole tables", || is_stored().then_some(()));
 
     assert_eq!(update(host, &without, &with), Reply::Applied { revision: Revision(3) });

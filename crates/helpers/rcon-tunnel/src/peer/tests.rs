@@ -94,6 +94,20 @@ fn a_switch_forgets_the_path_mtu_and_repeats_an_outstanding_handshake_at_once() 
 }
 
 #[test]
+fn a_peer_whose_path_had_to_be_found_is_never_idle() {
+    let is_idle_with_endpoint = |peer: &Peer| {
+        peer.configure_endpoint(Some(([192, 0, 2, 2], 51820).into()));
+        peer.set_on_demand(true);
+        peer.is_idle()
+    };
+    assert!(is_idle_with_endpoint(&peer(1, 2).0));
+    let (managed, _) = peer(1, 2);
+    managed.set_on_demand(false);
+    assert!(!is_idle_with_endpoint(&managed));
+    assert!(!is_idle_with_endpoint(&peer(3, 2).0.succeeding(&managed)), "after a key rotation");
+}
+
+#[test]
 fn a_peer_that_never_receives_a_response_is_not_connected() {
     let (ours, limiter) = peer(2, 1);
     let mut cookie = [0; CONTROL_MESSAGE];
