@@ -19,9 +19,23 @@ fn the_doctor_measures_each_direction_between_two_nodes_and_leaves_no_network() 
     assert!((1..16_000_000).contains(&measured[1]["BitsPerSecond"].as_u64().unwrap()), "{measured:?}");
     assert!(measured[0]["ToBackend"].as_str().unwrap().starts_with("wireguard-"), "{measured:?}");
 
-    for (host, other, error) in [("h1", "h9", "h9"), ("h1", "h1", "two different nodes"), ("h2", "h2", "manager")] {
+    let id = manager.line("node inspect --format {{.ID}} h1").unwrap();
+    let same = "two different nodes";
+    for (host, other, error) in [("h1", "h9", "h9"), ("h1", "h1", same), ("h1", id.as_str(), same), ("h2", "h2", "manager")] {
         let finished = cluster.rconctl(host).finish(&["network", "doctor", "--throughput", "h1", other]).unwrap();
         assert!(!finished.status.success() && finished.stderr.contains(error), "{}", finished.stderr);
     }
     assert_eq!(manager.line("network ls --quiet").unwrap(), networks);
+}
+
+#[test]
+fn the_doctor_waits_for_a_relay_where_the_direct_path_is_blocked() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    let block = "table inet blocked { chain input { type filter hook input priority 0; iifname eth0 udp dport 51820 drop; }; }";
+    cluster.lab.run("h2", &["nft", block]).unwrap().success().unwrap();
+    let measured = cluster.rconctl("h1").line("network doctor --throughput h1 h2").unwrap();
+    assert_eq!(measured.matches("Mbit/s").count(), 2, "{measured}");
 }

@@ -12,8 +12,8 @@ use rcon_types::ContainerId;
 use crate::{HostNet, NetError};
 
 const PORT: u16 = 5201;
-/// Long enough for nodes behind NAT to find a path.
-const CONNECT: Duration = Duration::from_secs(15);
+/// Long enough for nodes to find their path blocked, and to turn to a relay.
+const CONNECT: Duration = Duration::from_secs(50);
 /// Longer than a round trip.
 const ATTEMPT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);

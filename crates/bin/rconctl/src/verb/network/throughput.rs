@@ -35,7 +35,7 @@ struct Measurement<'a> {
 
 /// Measures, prints the result, and removes the overlay, also after a failure or Ctrl-C.
 pub async fn run(agent: &Agent, nodes: [&str; 2], format: &InspectFormat) -> Outcome {
-    if nodes[0] == nodes[1] {
+    if Box::pin(node_id(agent, nodes[0])).await? == Box::pin(node_id(agent, nodes[1])).await? {
         return Err(invalid("--throughput needs two different nodes").with_hint("`rconctl node ls` lists them".to_owned()));
     }
     probe::remove_networks(agent).await?;
@@ -51,6 +51,10 @@ pub async fn run(agent: &Agent, nodes: [&str; 2], format: &InspectFormat) -> Out
         sleep(POLL).await;
     }
     outcome
+}
+
+async fn node_id(agent: &Agent, node: &str) -> Result<rcon_proto::Bytes, Report> {
+    Ok(answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default().id)
 }
 
 async fn measure_both<'a>(agent: &Agent, nodes: [&'a str; 2]) -> Result<[Measurement<'a>; 2], Report> {
