@@ -37,6 +37,9 @@ struct Samples {
     unit: String,
     baseline: Vec<f64>,
     current: Vec<f64>,
+    /// Whether this checkout has the row, even without a figure.
+    #[serde(skip)]
+    is_current: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +57,7 @@ impl Comparison {
             // Figures in different units must not be compared.
             let id = if self.0.get(&id).is_some_and(|samples| samples.unit != unit) { format!("{id} ({unit})") } else { id };
             let samples = self.0.entry(id).or_insert_with(|| Samples { unit, ..Samples::default() });
+            samples.is_current |= matches!(side, Side::Current);
             match side {
                 Side::Baseline => samples.baseline.extend(ours),
                 Side::Current => samples.current.extend(ours),
@@ -98,7 +102,8 @@ impl Samples {
 
     fn verdict(&self) -> Verdict {
         let (Some(before), Some(now), Some(noise)) = (median(&self.baseline), median(&self.current), self.noise()) else {
-            return Verdict::TooFewSamples;
+            let fails_now = self.is_current && self.baseline.len() > 1;
+            return if fails_now { Verdict::Worse } else { Verdict::TooFewSamples };
         };
         if (now - before).abs() <= noise {
             Verdict::Same
@@ -120,7 +125,7 @@ mod tests {
     use super::*;
 
     fn verdict(unit: &str, baseline: &[f64], current: &[f64]) -> Verdict {
-        Samples { unit: unit.into(), baseline: baseline.into(), current: current.into() }.verdict()
+        Samples { unit: unit.into(), baseline: baseline.into(), current: current.into(), is_current: true }.verdict()
     }
 
     #[test]
@@ -137,6 +142,15 @@ mod tests {
         for (unit, expected) in [("Gbit/s", Verdict::Better), ("per s", Verdict::Better), ("CPU s/Gbit", Verdict::Worse)] {
             assert_eq!(verdict(unit, &[1.0, 1.0], &[2.0, 2.0]), expected);
         }
+    }
+
+    #[test]
+    fn a_row_that_only_the_baseline_can_measure_is_a_regression() {
+        let mut comparison = Comparison::default();
+        for (side, ours) in [(Side::Baseline, Some(1.0)), (Side::Current, None)].repeat(2) {
+            comparison.add(side, vec![Figure { id: "heal".into(), unit: "s".into(), ours }]);
+        }
+        assert!(comparison.has_regression());
     }
 
     #[test]
