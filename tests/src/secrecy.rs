@@ -53,7 +53,7 @@ impl Secrecy {
 
     /// At the end of a test, finds the stacks that scripts and other clients have deployed. The test may have stopped this host.
     pub(crate) fn learn_remaining(&self, rconctl: &Rconctl<'_>) {
-        let command: Vec<&str> = ["timeout", "2", "rconctl"].into_iter().chain(LIST_STACK_NETWORKS.split(' ')).collect();
+        let command: Vec<&str> = ["timeout", "10", "rconctl"].into_iter().chain(LIST_STACK_NETWORKS.split(' ')).collect();
         if let Ok(ids) = rconctl.lab.run(rconctl.host, &command).and_then(|finished| finished.success()) {
             self.inspect(rconctl, Ok(ids));
         }
