@@ -112,11 +112,11 @@ step 'unpinned images'
 h1 tag localhost/base localhost/pc
 h2 tag localhost/base localhost/pi
 create=(service create --quiet --no-resolve-image --init --update-monitor 1s)
-h1 "${create[@]}" --name pc --mode global localhost/pc sleep 1d
-prints h1 nodes pc
+h1 "${create[@]}" --name pc --replicas 2 localhost/pc sleep 1d
+prints 'h1 h1' nodes pc
 on h1 curl -fsS --unix-socket /run/rcond/docker.sock -H Content-Type:application/json http://localhost/services/create \
-    -d '{"Name": "pi", "Mode": {"Global": {}}, "TaskTemplate": {"ContainerSpec": {"Image": "localhost/pi", "Args": ["sleep", "1d"], "Init": true}}}'
-eventually prints h2 nodes pi
+    -d '{"Name": "pi", "Mode": {"Replicated": {"Replicas": 2}}, "TaskTemplate": {"ContainerSpec": {"Image": "localhost/pi", "Args": ["sleep", "1d"], "Init": true}}}'
+eventually prints 'h2 h2' nodes pi
 h1 service rm pc pi
 
 step 'a base image that exists for one architecture'
@@ -124,9 +124,9 @@ sed -i s,localhost/common,localhost/pc, web/Dockerfile
 before=$(tasks)
 if deploy --build 2>error; then false; fi
 cat error
-grep -q 'platform: linux/amd64' error
+grep -qF node.platform.arch==amd64 error
 prints "$before" tasks
-sed -i 's,^    build: web$,&\n    platform: linux/amd64,' compose.yaml
+sed -i 's,^      mode: global$,&\n      placement: {constraints: [node.platform.arch==amd64]},' compose.yaml
 deploy --build
 eventually prints '' h2 ps --quiet
 

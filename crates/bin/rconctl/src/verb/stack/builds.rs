@@ -205,7 +205,8 @@ impl Builds {
 }
 
 fn limit_to(platform: &str) -> String {
-    format!("to build and run it on one architecture only, give the service `platform: {platform}`")
+    let architecture = architecture(platform).unwrap_or_default();
+    format!("to build and run it on one architecture only, give the service the constraint `node.platform.arch=={architecture}`")
 }
 
 fn pinned(image: &str, digest: &str) -> String {
