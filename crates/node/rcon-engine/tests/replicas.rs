@@ -316,3 +316,19 @@ async fn on_a_full_disk_snapshots_give_way_to_writes_and_conversions_change_noth
     primary.send_to(&standby, false).await.unwrap();
     assert_eq!(standby.promoted_rows().await, "two");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_holes_of_a_rewritten_sparse_file_do_not_fill_the_standby() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    shell(&primary.data(), "echo old >disk; truncate -s 300M disk; echo old >>disk");
+    primary.send_to(&standby, false).await.unwrap();
+    shell(&primary.data(), ": >disk; truncate -s 300M disk; echo new >>disk");
+    // Whether the increment is too long depends on the kernel.
+    let length = match primary.send_to(&standby, true).await {
+        Ok(length) => length,
+        Err(_) => primary.send_to(&standby, true).await.unwrap(),
+    };
+    assert!(length < 1 << 20, "{length}");
+    assert_eq!(standby.promoted_rows().await, "one");
+    assert_eq!(shell(&standby.data(), "head -c 1 disk; tail -c 4 disk"), "\0new\n");
+}

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
 };
 
 use rcon_types::MutexExt;
@@ -24,6 +24,8 @@ pub(crate) struct Replica {
     pub(crate) id: u64,
     pub(crate) image: Image,
     pub(crate) info: Mutex<ReplicaInfo>,
+    /// The last increment was abandoned for its length.
+    pub(super) needs_full_send: AtomicBool,
     lock: Arc<tokio::sync::Mutex<()>>,
     /// Each caller that waits for the lock holds a receiver.
     waiters: watch::Sender<()>,
@@ -84,7 +86,15 @@ impl Replicas {
 impl Replica {
     fn new(directory: &Path, id: u64) -> Arc<Self> {
         let (image, waiters, contended) = (Image::new(directory, id), watch::Sender::new(()), tokio::sync::Notify::new());
-        Arc::new(Self { id, image, info: Mutex::default(), lock: Arc::default(), waiters, contended })
+        Arc::new(Self {
+            id,
+            image,
+            info: Mutex::default(),
+            needs_full_send: AtomicBool::new(false),
+            lock: Arc::default(),
+            waiters,
+            contended,
+        })
     }
 
     pub(crate) fn info(&self) -> ReplicaInfo {

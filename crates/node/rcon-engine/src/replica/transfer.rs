@@ -3,7 +3,7 @@
 //! An empty piece ends a stream, and is sent only when `btrfs send` has succeeded. The exit code of `btrfs receive` is not relied on
 //! to tell that a stream was cut.
 
-use std::{io, process::Stdio};
+use std::{io, process::Stdio, sync::atomic::Ordering};
 
 use bytes::{Bytes, BytesMut};
 use tokio::{
@@ -18,7 +18,7 @@ use super::{contents::Contents, programs, space::Space, state::ReplicaSnapshot};
 use crate::{
     archive::ArchiveInput,
     error::EngineError,
-    limits::{REPLICA_CHECK_BYTES, REPLICA_STALL},
+    limits::{REPLICA_CHECK_BYTES, REPLICA_STALL, REPLICA_STEP_BYTES},
 };
 
 /// The capacity of a pipe.
@@ -27,6 +27,9 @@ const PIECE_BYTES: usize = 64 << 10;
 const MESSAGE_BYTES: u64 = 4096;
 
 /// Sends a snapshot, or its difference from `parent`, without the final piece.
+///
+/// An increment can have the holes of a sparse file as zeros, which would fill the standby's disk; a full stream omits them. So an
+/// increment fails once it is longer than the image's contents, and the next call sends everything.
 pub(crate) async fn send(
     contents: &Contents,
     snapshot: &ReplicaSnapshot,
@@ -36,17 +39,30 @@ pub(crate) async fn send(
 ) -> Result<(), EngineError> {
     let path = contents.snapshot(snapshot);
     let mut command = btrfs("send")?;
-    if let Some(parent) = parent {
+    let (needs_full_send, mut limit) = (&contents.replica.needs_full_send, u64::MAX);
+    if !needs_full_send.swap(false, Ordering::Relaxed)
+        && let Some(parent) = parent
+    {
         command.arg("-p").arg(contents.snapshot(parent));
+        let replica = contents.replica.clone();
+        let measured = rcon_spawn::blocking(move || replica.image.space()).await;
+        let used = measured.map_err(|error| EngineError::replica(error.to_string()))??.used;
+        // The stream's own commands take some room too.
+        limit = used + used / 8 + REPLICA_STEP_BYTES;
     }
     let mut child = command.arg(&path).stdout(Stdio::piped()).spawn().map_err(EngineError::io("run", "btrfs"))?;
     let output = child.stdout.take();
     let copy = async move {
-        let mut output = output?;
+        let (mut output, mut length) = (output?, 0);
         loop {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
             if output.read_buf(&mut piece).await.ok()? == 0 {
                 return Some(());
+            }
+            length += piece.len() as u64;
+            if length > limit {
+                needs_full_send.store(true, Ordering::Relaxed);
+                return None;
             }
             timeout(REPLICA_STALL, pieces.send(Ok(piece.freeze()))).await.ok()?.ok()?;
         }
