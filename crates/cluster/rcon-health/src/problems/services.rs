@@ -16,6 +16,9 @@ use crate::{
 pub const SETTLING_MS: u64 = 60_000;
 /// Crashes in a row that are a loop.
 pub const CRASH_LOOP: u32 = 2;
+/// So many failures of a slot within an hour are a problem, even if each task ran for a while.
+const REPEATED_FAILURES: usize = 3;
+const HOUR_MS: u64 = 3_600_000;
 
 pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     let down: HashSet<&str> = cluster.nodes.iter().filter(|node| node.down).map(|node| node.id.as_str()).collect();
@@ -26,6 +29,7 @@ pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     let of_service = |service: &Service| {
         let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
         let of_replicas = replicas(cluster, service, tasks, &down, now_ms)
+            .or_else(|| repeated_failures(service, tasks, now_ms))
             .map(|problem| Problem { subject: format!("tasks {}", service.name), ..problem });
         let found = [update(service), of_replicas, closed_port(cluster, service, tasks, &down)];
         found.map(|problem| problem.map(|problem| Problem { service: Some(service.name.clone()), ..problem }))
@@ -147,6 +151,23 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
         "Check that its node can pull the image.".to_owned()
     };
     problem(short, format!("{} has not started for over a minute: it is {}.", stuck.name, stuck.state), remedy)
+}
+
+/// Tasks that fail too slowly for a crash loop, as with a memory leak.
+fn repeated_failures(service: &Service, tasks: &[&Task], now_ms: u64) -> Option<Problem> {
+    // The count of crashes starts again after a task that ran for a while, so this leaves out a series of failed starts.
+    let counts = |successor: &Task, ended: &Task| {
+        let has_crashed = ended.current && ended.state == "failed" && ended.error != "the host went down";
+        has_crashed && successor.crashes == 1 && now_ms.saturating_sub(ended.since_ms) < HOUR_MS
+    };
+    let slot = tasks.chunk_by(|a, b| a.name == b.name).find(|slot| {
+        let failures = slot.windows(2).take_while(|pair| counts(pair[0], pair[1])).count();
+        !service.job && !slot[0].stopping && failures >= REPEATED_FAILURES
+    })?;
+    let (name, last) = (&service.name, slot[1]);
+    let detail = format!("{} has failed at least {REPEATED_FAILURES} times within an hour: {}", last.name, last.error);
+    let remedy = or(&last.hint, format!("Read its output with `rconctl service logs {name}`."));
+    Some(Problem::new(Kind::Tasks, Warning, format!("Service {name} keeps failing"), detail, remedy))
 }
 
 /// Whether all nodes that its constraints allow are down.

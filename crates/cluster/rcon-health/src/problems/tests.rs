@@ -132,6 +132,24 @@ fn a_failure_is_a_problem_until_its_replacement_has_settled() {
 }
 
 #[test]
+fn three_failures_within_an_hour_are_a_problem_although_each_task_had_settled() {
+    for (failures, crashes, error, now_ms, expected) in [
+        (3, 1, "exit 3", NOW_MS, true),
+        (2, 1, "exit 3", NOW_MS, false),
+        (3, 3, "exit 3", NOW_MS, false),
+        (3, 1, "the host went down", NOW_MS, false),
+        (3, 1, "exit 3", 3_600_000, false),
+    ] {
+        let mut cluster = healthy();
+        (cluster.tasks[2].crashes, cluster.tasks[2].since_ms) = (crashes, 0);
+        let failed = Task { state: "failed", finished: true, error: error.to_owned(), ..cluster.tasks[2].clone() };
+        cluster.tasks.extend(vec![failed; failures]);
+        let is_found = find(&cluster, &Usage::default(), now_ms).iter().any(|problem| problem.title == "Service web keeps failing");
+        assert_eq!(is_found, expected, "{failures} {crashes} {error} {now_ms}");
+    }
+}
+
+#[test]
 fn a_rejected_task_is_a_problem_before_it_has_a_successor() {
     let mut cluster = with_third_task("rejected", "could not pull");
     (cluster.tasks[2].finished, cluster.tasks[2].hint) = (true, "log in".to_owned());
