@@ -66,7 +66,7 @@ pub struct ContainerFlags {
     /// Remove the container when it exits
     #[arg(long)]
     rm: bool,
-    /// Hostname of the container; the short id if none is given
+    /// Hostname of the container; by default its --name, or else its short id
     #[arg(short = 'h', long, default_value = "")]
     hostname: String,
     /// NIS domain name of the container
