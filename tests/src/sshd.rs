@@ -45,6 +45,8 @@ impl<'a> Laptop<'a> {
             mkdir -p /run/sshd; mount --bind "$1/passwd" /etc/passwd; exec "$2" -f "$1/sshd_config" -E "$1/sshd.log""#;
         let (home, sshd) = (self.home.display().to_string(), self.sshd.display().to_string());
         self.lab.run(host, &["unshare", "--mount", "sh", "-ec", script, "sh", &home, &sshd]).unwrap().success().unwrap();
+        // A rebooted host has a new MAC address. Waiting for the old one to expire, and then for TCP's backoff, can take over a minute.
+        self.run(&format!("ip neighbour flush to {}", self.address(host))).unwrap();
         eventually("ssh logs in", || self.run(&format!("ssh {} true", self.address(host))));
     }
 
