@@ -20,7 +20,7 @@ DASHBOARD = Path("crates/clients/rcon-dashboard")
 # Debian's packages whose static libraries are in rcon-shim.
 STATIC = {"libc6-dev": "LGPL-2.1-or-later", "libseccomp-dev": "LGPL-2.1-only"}
 ROOT = "rcon"
-SOURCES = """The programs contain the components below. Their source code is published under these names and versions on crates.io, on npm, by
+SOURCES = """The programs contain the components below. Their source code is published under these names and versions in the registries of Cargo and npm, by
 the Rust project and by Debian. Modified ones are in rcon's source code, with which rcon-shim can also be linked against other libraries."""
 
 
