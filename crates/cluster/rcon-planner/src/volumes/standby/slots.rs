@@ -57,7 +57,7 @@ pub(super) fn doubt_remedy(state: &State, record: &v1::Replication) -> String {
     )
 }
 
-/// Whether an assigned task is in the way of a step, or waits for an image that will not come.
+/// Whether an assigned task blocks a step, or waits for an image that will not come.
 pub(in crate::volumes) fn must_stop(state: &State, task: &v1::Task, volume: &SlotVolume) -> bool {
     match task.node().and_then(|node| state.replication_of(&volume.name, node)) {
         Some(record) if record.phase() == ReplicationPhase::Converting => !awaits_image(task, record),
