@@ -151,6 +151,7 @@ impl Soak<'_> {
 
     /// Whether hosts, state and kernels say the same of every network.
     fn is_settled(&self) -> anyhow::Result<()> {
+        self.hosts.iter().try_for_each(|host| self.has_its_data_address(host))?;
         let running = self.running()?;
         for (network, encrypted) in NETWORKS {
             let state = self.cluster.rconctl("h1").object(&["network", "inspect", network])?;
@@ -172,6 +173,14 @@ impl Soak<'_> {
             let revisions: BTreeSet<u64> = nodes.iter().filter_map(|node| node["AppliedRevision"].as_u64()).collect();
             ensure!(nodes.len() == hosts.len() && revisions.len() <= 1 && !revisions.contains(&0), "`{network}`: {nodes:?}");
         }
+        Ok(())
+    }
+
+    /// Whether the state has an address for a host that the host has now.
+    fn has_its_data_address(&self, host: &str) -> anyhow::Result<()> {
+        let stored = text(&self.cluster.rconctl("h1").object(&["node", "inspect", host])?["Description"]["DataAddress"]);
+        let own = self.cluster.lab.run(host, &["ip", "-4", "-oneline", "address", "show", "dev", "eth0"])?.success()?;
+        ensure!(own.contains(&format!(" {stored}/")), "the state has {stored} for {host}, which has {own}");
         Ok(())
     }
 

@@ -118,7 +118,7 @@ struct Session<'a> {
     throttle: Option<&'a Throttle>,
     feed: Subscription<'a>,
     registration: Registration<'a>,
-    /// What the node says of itself, until the state says so too.
+    /// The node's latest description. It is kept after the state matches it: an earlier session's write may still be applied.
     wanted: Option<v1::NodeDescription>,
     /// At most one proposal of it.
     describing: JoinSet<Result<v1::Applied, Failure>>,
@@ -184,6 +184,8 @@ impl Session<'_> {
                 self.used_interval = Interval::from_wire(beat.interval_ms);
                 self.registration.set_interval(self.used_interval);
                 self.registration.translated(convert::ip("seen_at", &beat.seen_at).ok().flatten());
+                // On a heartbeat and not on a timer, so that a session which the node has left does not undo the writes of its successor.
+                self.describe();
             }
             Some(Up::Description(description)) => {
                 self.wanted = Some(description);
@@ -259,7 +261,7 @@ impl Session<'_> {
         self.feed.quiet().iter().for_each(|delivered| self.outbox.release(delivered));
     }
 
-    /// Each heartbeat interval: a sign of life, and what was left undone.
+    /// Each heartbeat interval: a sign of life.
     fn tick(&mut self, down: &Sender<Message>) {
         self.release_state();
         let state = self.shared.replica.state();
@@ -277,7 +279,6 @@ impl Session<'_> {
         let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.
         let _ = down.try_send(Ok(alive));
-        self.describe();
     }
 
     /// Brings what the node says of itself into the state, where the state says otherwise.
@@ -287,11 +288,13 @@ impl Session<'_> {
             return;
         }
         let state = self.shared.replica.state();
-        // What is newer than the cluster is not written, and must not be missed.
+        let is_stored = |wanted: &v1::NodeDescription| state.node(self.node).is_none_or(|node| node.description.as_ref() == Some(wanted));
+        if is_stored(wanted) {
+            return;
+        }
+        // What is newer than the cluster is written when the cluster's level has risen.
         let wanted = described_at(wanted, state.cluster().map_or(0, |cluster| cluster.feature_level));
-        if state.node(self.node).is_none_or(|node| node.description.as_ref() == Some(&wanted)) {
-            // The rest is written when the cluster's level has risen.
-            self.wanted.take_if(|whole| *whole == wanted);
+        if is_stored(&wanted) {
             return;
         }
         let node_id = rcon_proto::convert::id_bytes(self.node);
@@ -307,7 +310,7 @@ impl Session<'_> {
                 tracing::warn!(node = %self.node, %failure, "the node's description was rejected");
                 self.wanted = None;
             }
-            // The next tick tries again.
+            // The next heartbeat tries again.
             Err(failure) => tracing::debug!(node = %self.node, %failure, "could not store the node's description"),
         }
     }

@@ -208,6 +208,29 @@ async fn what_a_node_says_of_itself_reaches_the_state() {
     host.shutdown().await;
 }
 
+/// A manager that is catching up applies the write of an earlier session after the hello, whose description matched its state.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_description_that_is_applied_after_the_hello_is_replaced() {
+    let host = Host::init().await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let stored = || host.state().node(two.node_id()).unwrap().description.clone().unwrap();
+    let current = stored();
+    let mut session = Session::open(&two, v1::Hello { description: Some(current.clone()), ..Default::default() }).await;
+    session.until("the full set", |set| set.node.is_some()).await;
+
+    let outdated = v1::NodeDescription { data_address: vec![10, 99, 0, 102].into(), ..current.clone() };
+    let describe = v1::DescribeNode { node_id: convert::id_bytes(two.node_id()), description: Some(outdated) };
+    let ops = vec![v1::Op { op: Some(v1::op::Op::DescribeNode(describe)) }];
+    host.propose(v1::Txn { id: vec![9; 16].into(), time_ms: 1, preconditions: Vec::new(), ops }).await;
+    assert_ne!(stored(), current);
+    eventually("the current description is stored again", || async {
+        session.beat().await;
+        (stored() == current).then_some(())
+    })
+    .await;
+    host.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_is_told_and_stays_out() {
     let host = Host::init().await;
