@@ -80,13 +80,16 @@ fn parse(text: &str) -> Option<BackupName> {
 }
 
 /// The backups to delete once `new` is stored. Those of changes go first, then all requested ones but the last, so that a busy hour does
-/// not displace yesterday's. Another cluster's are never deleted: they may be all that is left of it.
+/// not displace yesterday's. The last of an earlier epoch counts as scheduled, because the restore may have taken an older one by mistake.
+/// Another cluster's are never deleted: they may be all that is left of it.
 #[must_use]
 pub fn expired(mut stored: Vec<BackupName>, new: &BackupName) -> Vec<BackupName> {
     stored.retain(|name| name.cluster == new.cluster && name != new);
     let last_requested = stored.iter().chain([new]).filter(|name| name.reason == Reason::Requested).max().cloned();
     stored.sort();
-    stored.sort_by_key(|name| if Some(name) == last_requested.as_ref() { Reason::Scheduled } else { name.reason });
+    let lasts = stored.chunk_by(|a, b| a.epoch == b.epoch).filter_map(<[_]>::last).filter(|name| name.epoch < new.epoch);
+    let lasting: Vec<BackupName> = lasts.cloned().chain(last_requested).collect();
+    stored.sort_by_key(|name| if lasting.contains(name) { Reason::Scheduled } else { name.reason });
     stored.truncate(stored.len().saturating_sub(KEPT - 1));
     stored
 }
@@ -123,5 +126,17 @@ mod tests {
         assert_eq!(kept(&[Requested, Scheduled, Scheduled, Scheduled, Scheduled, Scheduled, Scheduled]), [0, 3, 4, 5, 6, 7]);
         assert_eq!(kept(&[Scheduled, Change, Scheduled, Change, Change, Change, Change]), [0, 1, 3, 5, 6, 7]);
         assert_eq!(kept(&[Scheduled, Scheduled, Scheduled, Scheduled, Requested, Requested, Change, Change]), [0, 2, 3, 4, 6, 8]);
+    }
+
+    #[test]
+    fn the_backups_of_a_restored_cluster_do_not_displace_the_last_one_from_before() {
+        let mut stored: Vec<_> = (1..=4).map(|revision| name(revision, Scheduled)).chain([name(5, Change)]).collect();
+        for revision in 1..10 {
+            let new = BackupName { epoch: 2, ..name(revision, Change) };
+            let gone = expired(stored.clone(), &new);
+            stored.retain(|name| !gone.contains(name));
+            stored.push(new);
+            assert!(stored.len() == KEPT && stored.contains(&name(5, Change)), "{stored:?}");
+        }
     }
 }

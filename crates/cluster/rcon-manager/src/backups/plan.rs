@@ -44,8 +44,17 @@ impl Changes {
         }
         let delay_ms = BACKUP_DELAY_MS + BACKUP_DELAY_PER_NODE_MS * state.node_count() as u64;
         let has_changed = self.since_ms.is_some_and(|since_ms| now_ms.abs_diff(since_ms) >= delay_ms);
-        (has_changed || (may_retry && !status.error.is_empty())).then_some(Reason::Change)
+        (has_changed || (may_retry && !status.error.is_empty() && could_improve(state, status))).then_some(Reason::Change)
     }
+}
+
+/// Whether another attempt could store more than the last. It cannot while only nodes of an older release lack a copy.
+fn could_improve(state: &State, status: &v1::BackupStatus) -> bool {
+    status.created_ms != status.attempted_ms || ready(state).any(|(_, node)| can_store(node) && !status.node_ids.contains(&node.id))
+}
+
+fn can_store(node: &v1::Node) -> bool {
+    node.description.as_ref().is_some_and(|described| described.feature_level >= BACKUPS_LEVEL)
 }
 
 fn is_outdated(state: &State, status: &v1::BackupStatus) -> bool {
@@ -98,7 +107,7 @@ fn fingerprint(state: &State) -> Bytes {
 pub fn candidates(state: &State, leader: NodeId) -> Vec<(NodeId, String)> {
     let nodes = state.nodes().filter(|(id, node)| *id == leader || node.state() == v1::NodeState::Ready);
     let ranked = nodes.filter_map(|(id, node)| {
-        let described = node.description.as_ref().filter(|described| described.feature_level >= BACKUPS_LEVEL)?;
+        let described = node.description.as_ref().filter(|_| can_store(node))?;
         Some(((id != leader, node.manager.is_none(), described.behind_nat), &described.hostname, id))
     });
     let mut ranked: Vec<_> = ranked.collect();

@@ -74,6 +74,21 @@ fn a_failed_backup_keeps_the_record_of_the_last_and_is_retried_after_a_pause() {
 }
 
 #[test]
+fn a_backup_that_only_older_nodes_lack_is_repeated_when_one_is_upgraded() {
+    let (mut fixture, nodes) = four_nodes();
+    let describe = |fixture: &mut Fixture, number: u8, feature_level| {
+        let description = Some(v1::NodeDescription { feature_level, ..description(number) });
+        let node_id = convert::id_bytes(nodes[usize::from(number) - 1]);
+        fixture.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id, description })]);
+    };
+    (2..=4).for_each(|number| describe(&mut fixture, number, 6));
+    assert!(record(&mut fixture, &nodes[..1], START).error.contains("older release"));
+    assert_eq!(due_soon(&fixture, START + BACKUP_RETRY_MS), None);
+    describe(&mut fixture, 2, 7);
+    assert_eq!(due_soon(&fixture, START + BACKUP_RETRY_MS), Some(Reason::Change));
+}
+
+#[test]
 fn backups_go_to_managers_first_behind_nat_last_and_never_to_an_older_release() {
     let (mut fixture, nodes) = four_nodes();
     let manager = fixture.add_manager(5);

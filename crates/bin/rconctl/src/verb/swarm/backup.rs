@@ -17,7 +17,7 @@ use crate::{
     report::{Outcome, invalid},
 };
 
-/// Example: rconctl swarm backup --key-file backup.key --output cluster.backup
+/// Example: rconctl swarm backup --key-file manual.key --output cluster.backup
 ///
 /// The backup holds the cluster's keys, and all its secrets, configs and registry logins. Encrypt it, or protect it like a password.
 #[derive(Debug, ClapArgs)]
