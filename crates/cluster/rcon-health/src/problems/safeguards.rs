@@ -33,7 +33,6 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
 
 fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
     let (volume, primary) = (view.volumes.first().map_or("", String::as_str), view.primary.as_str());
-    let lacks_node = if view.standby.is_empty() { !down.is_empty() } else { down.contains(view.standby.as_str()) };
     let (severity, condition) = match view.phase() {
         phase if phase != v1::ReplicationPhase::Active || down.contains(primary) => (Error, "is unavailable"),
         _ if view.standby.is_empty() => (Warning, "has no standby"),
@@ -42,7 +41,7 @@ fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
     };
     Problem {
         subject: format!("standby {volume} {primary}"),
-        follows_node_loss: down.contains(primary) || (lacks_node && severity == Warning),
+        follows_node_loss: down.contains(primary) || (down.contains(view.standby.as_str()) && severity == Warning),
         ..Problem::new(Kind::Standby, severity, format!("Volume {volume} on {primary} {condition}"), &view.problem, &view.remedy)
     }
 }

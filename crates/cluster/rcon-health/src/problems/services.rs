@@ -89,8 +89,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
     let is_crashing = !loops.is_empty() || service.exhausted > 0;
     if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty() && !is_crashing) {
         let (reason, remedy) = pending::explain(cluster, service, task);
-        let predecessor = tasks.iter().find(|other| other.name == task.name && !other.node.is_empty());
-        let follows_node_loss = predecessor.is_some_and(|other| down.contains(other.node.as_str())) || has_lost_its_nodes(service, down);
+        let follows_node_loss = has_lost_only_slots_of_down_nodes(service, tasks, down) || has_lost_its_nodes(service, down);
         return Some(Problem {
             follows_node_loss,
             ..Problem::new(Kind::Pending, severity, short, format!("{} is pending: {reason}", task.name), remedy)
@@ -139,7 +138,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
             None => "Bring the node back, or wait: its replicas are replaced after the service's `--reschedule-after`.".to_owned(),
         };
         return problem(short, format!("{} is on a node that is down.", task.name), remedy)
-            .map(|problem| Problem { follows_node_loss: true, ..problem });
+            .map(|problem| Problem { follows_node_loss: has_lost_only_slots_of_down_nodes(service, tasks, down), ..problem });
     }
     let stuck = wanted().find(|task| task.is_starting() && !is_recent(task, now_ms))?;
     if !stuck.error.is_empty() {
@@ -168,6 +167,15 @@ fn repeated_failures(service: &Service, tasks: &[&Task], now_ms: u64) -> Option<
     let detail = format!("{} has failed at least {REPEATED_FAILURES} times within an hour: {}", last.name, last.error);
     let remedy = or(&last.hint, format!("Read its output with `rconctl service logs {name}`."));
     Some(Problem::new(Kind::Tasks, Warning, format!("Service {name} keeps failing"), detail, remedy))
+}
+
+/// Whether the nodes that are down explain each missing replica. A replacement that is still starting counts for its predecessor's node.
+fn has_lost_only_slots_of_down_nodes(service: &Service, tasks: &[&Task], down: &HashSet<&str>) -> bool {
+    let is_down = |task: &Task| down.contains(task.node.as_str());
+    let has_run = |task: &Task| !task.node.is_empty() && (task.finished || task.state == "running");
+    let is_lost = |slot: &&[&Task]| slot.iter().find(|task| is_down(task) || has_run(task)).is_some_and(|task| is_down(task));
+    let lost = tasks.chunk_by(|a, b| a.name == b.name).filter(is_lost).count() as u64;
+    lost > 0 && service.running + lost >= service.desired
 }
 
 /// Whether all nodes that its constraints allow are down.

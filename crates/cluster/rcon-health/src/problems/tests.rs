@@ -294,6 +294,20 @@ fn a_disk_that_fills_up_is_a_warning_and_then_an_error() {
 }
 
 #[test]
+fn a_lost_node_explains_only_its_own_replicas() {
+    for (state, error, node) in [("running", "", "id-h1"), ("pending", "no suitable node", "")] {
+        let mut cluster = healthy();
+        (cluster.nodes[0].down, cluster.services[0].running) = (true, 2);
+        cluster.tasks.insert(0, Task { state, error: error.to_owned(), node: node.to_owned(), ..cluster.tasks[0].clone() });
+        let is_effect =
+            |cluster: &Cluster| for_alerts(cluster, NOW_MS).iter().find(|found| found.service.is_some()).unwrap().follows_node_loss;
+        assert!(is_effect(&cluster));
+        (cluster.tasks[3].state, cluster.services[0].running) = ("preparing", 1);
+        assert!(!is_effect(&cluster));
+    }
+}
+
+#[test]
 fn a_troubled_standby_is_one_problem_which_a_lost_node_explains() {
     let view = |(volume, standby, incomplete, problem): (&str, &str, bool, &str)| v1::ReplicationView {
         volumes: vec![volume.to_owned()],
@@ -309,7 +323,7 @@ fn a_troubled_standby_is_one_problem_which_a_lost_node_explains() {
     expect(&cluster, &Usage::default(), &titles.map(|title| (title, "")));
     cluster.nodes[1].down = true;
     let own = for_alerts(&cluster, NOW_MS).into_iter().filter(|problem| !problem.follows_node_loss);
-    assert_eq!(own.map(|problem| problem.title).collect::<Vec<_>>(), ["Node h2 is down", titles[1]]);
+    assert_eq!(own.map(|problem| problem.title).collect::<Vec<_>>(), ["Node h2 is down", titles[1], titles[2]]);
 }
 
 #[test]
