@@ -49,10 +49,10 @@ pub struct Payload {
 impl Payload {
     /// What `--package` means, at least one file. Of a directory or a release, these are the packages of the newest version in it.
     pub async fn locate(given: Option<&Path>, scratch: &Path) -> Result<Vec<Self>, Failure> {
+        let has_programs = || std::env::current_exe().is_ok_and(|own| PROGRAMS.iter().all(|name| own.with_file_name(name).exists()));
         let release = match given {
             Some(given) => given.to_str().and_then(Release::at),
-            None if std::env::current_exe().is_ok_and(|own| PROGRAMS.iter().all(|name| own.with_file_name(name).exists())) => None,
-            None => Release::own()?,
+            None => Release::mirror()?.or_else(|| Release::own().filter(|_| !has_programs())),
         };
         let Some(release) = release else { return Self::find(given, scratch) };
         let payload = |file: ReleaseFile| Self {

@@ -23,11 +23,14 @@ impl Release {
         (url.starts_with("https://") || url.starts_with("http://")).then(|| Self(url.trim_end_matches('/').to_owned()))
     }
 
-    /// The mirror that `install.sh` also uses, or else the release that this program was built for.
-    pub fn own() -> Result<Option<Self>, Failure> {
-        let Some(url) = std::env::var("RCON_RELEASE_URL").ok().filter(|url| !url.is_empty()) else {
-            return Ok(option_env!("RCON_BUILD_RELEASE_URL").and_then(Self::at));
-        };
+    /// The release that this program was built for.
+    pub fn own() -> Option<Self> {
+        option_env!("RCON_BUILD_RELEASE_URL").and_then(Self::at)
+    }
+
+    /// The mirror that `install.sh` also uses.
+    pub fn mirror() -> Result<Option<Self>, Failure> {
+        let Some(url) = std::env::var("RCON_RELEASE_URL").ok().filter(|url| !url.is_empty()) else { return Ok(None) };
         let invalid = || Failure::new(FailureKind::InvalidArgument, "RCON_RELEASE_URL does not begin with https:// or http://");
         Self::at(&url).map(Some).ok_or_else(|| invalid().hint("correct it, or give --package"))
     }
