@@ -11,7 +11,7 @@ step() { echo "== $1 (after $SECONDS s)"; }
 # prints TEXT COMMAND…: its output is that, with the lines sorted and joined.
 prints() {
     local found
-    found=$("${@:2}" | sort | xargs)
+    found=$("${@:2}" | sort | xargs) || return
     [[ $found == "$1" ]] || { echo "${*:2}: expected '$1', found '$found'" >&2 && false; }
 }
 
@@ -80,6 +80,12 @@ deploy --build
 deploy
 prints "$before" tasks
 
+step 'a second service gets both architectures'
+image() { h1 service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' "$1"; }
+h1 service create --detach --name second --replicas 0 localhost/web
+prints "$(image app_web)" image second
+h1 service rm second
+
 step 'a rollback after the ARM64 node has lost its images'
 echo 2 >web/version
 deploy --build
@@ -118,6 +124,12 @@ on h1 curl -fsS --unix-socket /run/rcond/docker.sock -H Content-Type:application
     -d '{"Name": "pi", "Mode": {"Replicated": {"Replicas": 2}}, "TaskTemplate": {"ContainerSpec": {"Image": "localhost/pi", "Args": ["sleep", "1d"], "Init": true}}}'
 eventually prints 'h2 h2' nodes pi
 h1 service rm pc pi
+
+step 'a base image that is no longer built for ARM64, where its old tag remains'
+h2 tag localhost/base localhost/common
+sed 's,^    image: localhost/common$,&\n    platform: linux/amd64,' compose.yaml >narrowed.yaml
+if h1 stack deploy --quiet --build -c "$PWD/narrowed.yaml" app 2>error; then false; fi
+grep -F 'for arm64' error
 
 step 'a base image that exists for one architecture'
 sed -i s,localhost/common,localhost/pc, web/Dockerfile

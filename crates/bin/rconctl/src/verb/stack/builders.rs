@@ -1,6 +1,6 @@
 //! Decides on which nodes the images of a stack are built.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use rcon_build::architecture;
 use rcon_proto::v1;
@@ -15,15 +15,27 @@ use crate::{
 /// The image of a service, and [`v1::ValidatedService::build_nodes`].
 pub type Proposal<'a> = (&'a str, &'a BTreeMap<String, String>);
 
-/// One node for each architecture, so that a build finds the results of the earlier ones.
+/// The architectures for which an image is needed, each with the id of a node that may see its sources. That is empty if none is ready.
+#[derive(Debug, Default)]
+pub struct Wanted(BTreeMap<String, String>);
+
+impl Wanted {
+    /// Adds an architecture. The first ready node for it stays.
+    pub fn add(&mut self, architecture: &str, node: &str) {
+        let known = self.0.entry(architecture.to_owned()).or_default();
+        if known.is_empty() {
+            node.clone_into(known);
+        }
+    }
+}
+
+/// The node that builds for its own architecture.
 #[derive(Debug, Default)]
 pub struct Builders {
     /// `--build-node`.
     named: Option<String>,
     /// The architecture of that node, or else of the manager. Empty if the cluster has only one.
     own: String,
-    /// Ids of ready nodes, by architecture.
-    nodes: BTreeMap<String, String>,
 }
 
 /// One build of an image.
@@ -36,10 +48,9 @@ pub struct Target {
 }
 
 impl Builders {
-    /// Takes the nodes that the managers have proposed for the services that are built.
+    /// Looks that node up if the managers have proposed nodes for the services that are built.
     pub async fn find(agent: &Agent, named: Option<String>, services: &[Proposal<'_>]) -> Result<Self, Report> {
-        let proposed: Vec<_> = services.iter().rev().flat_map(|(_, nodes)| (*nodes).clone()).collect();
-        if proposed.is_empty() {
+        if services.iter().all(|(_, nodes)| nodes.is_empty()) {
             return Ok(Self { named, ..Self::default() });
         }
         let view = match named.clone() {
@@ -50,18 +61,18 @@ impl Builders {
                 .find(|view| view.is_self),
         };
         let own = view.and_then(|view| architecture(&view.node?.description?.architecture)).unwrap_or_default();
-        Ok(Self { named, own, nodes: proposed.into_iter().filter(|(_, node)| !node.is_empty()).collect() })
+        Ok(Self { named, own })
     }
 
     /// The builds of an image that is needed on the `wanted` architectures, and a warning for each that no node can build now.
     /// A `platform` from the file replaces them; without a node of its architecture, it is left to an emulator.
-    pub fn targets(&self, image: &str, platform: &str, wanted: &BTreeSet<String>) -> Result<(Vec<Target>, Vec<String>), Failure> {
-        if !platform.is_empty() || wanted.is_empty() {
+    pub fn targets(&self, image: &str, platform: &str, wanted: &Wanted) -> Result<(Vec<Target>, Vec<String>), Failure> {
+        if !platform.is_empty() || wanted.0.is_empty() {
             let architecture = architecture(platform).filter(|_| !self.own.is_empty()).unwrap_or_else(|| self.own.clone());
-            let native = self.native(&architecture).filter(|_| self.named.is_none());
+            let native = self.native(&architecture, wanted).filter(|_| self.named.is_none());
             return Ok((vec![native.unwrap_or_else(|| Target { architecture, node: self.named.clone() })], Vec::new()));
         }
-        let targets: Vec<Target> = wanted.iter().filter_map(|architecture| self.native(architecture)).collect();
+        let targets: Vec<Target> = wanted.0.keys().filter_map(|architecture| self.native(architecture, wanted)).collect();
         if targets.is_empty() {
             let message = format!("cannot build image `{image}`: none of the nodes that may run it is ready");
             return Err(Failure::new(FailureKind::Unavailable, message).hint("deploy again when `rconctl node ls` shows one as ready"));
@@ -69,11 +80,12 @@ impl Builders {
         let warning = |name: &String| {
             format!("image {image} is not built for {name}, as no such node is ready; to run it there, deploy again when one is")
         };
-        Ok((targets, wanted.iter().filter(|name| self.native(name).is_none()).map(warning).collect()))
+        Ok((targets, wanted.0.keys().filter(|name| self.native(name, wanted).is_none()).map(warning).collect()))
     }
 
-    fn native(&self, architecture: &str) -> Option<Target> {
-        let node = if architecture == self.own { self.named.clone() } else { Some(self.nodes.get(architecture)?.clone()) };
+    fn native(&self, architecture: &str, wanted: &Wanted) -> Option<Target> {
+        let proposed = || wanted.0.get(architecture).filter(|node| !node.is_empty()).cloned();
+        let node = if architecture == self.own { self.named.clone() } else { Some(proposed()?) };
         Some(Target { architecture: architecture.to_owned(), node })
     }
 }
@@ -83,9 +95,14 @@ mod tests {
     use super::*;
 
     fn plan(named: Option<&str>, platform: &str, wanted: &[&str]) -> Option<(String, usize)> {
-        let nodes = [("amd64", "pc"), ("arm64", "pi")].map(|(name, node)| (name.to_owned(), node.to_owned())).into();
-        let builders = Builders { named: named.map(str::to_owned), own: "amd64".to_owned(), nodes };
-        let (targets, warnings) = builders.targets("web", platform, &wanted.iter().map(ToString::to_string).collect()).ok()?;
+        let (nodes, mut proposed) = (BTreeMap::from([("amd64", "pc"), ("arm64", "pi")]), Wanted::default());
+        for architecture in wanted {
+            for node in ["", nodes.get(architecture).copied().unwrap_or_default(), ""] {
+                proposed.add(architecture, node);
+            }
+        }
+        let builders = Builders { named: named.map(str::to_owned), own: "amd64".to_owned() };
+        let (targets, warnings) = builders.targets("web", platform, &proposed).ok()?;
         Some((Vec::from_iter(targets.iter().map(|target| target.node.as_deref().unwrap_or("manager"))).join(" "), warnings.len()))
     }
 

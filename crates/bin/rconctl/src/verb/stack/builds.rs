@@ -9,7 +9,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
 use super::{
-    builders::{Builders, Proposal, Target},
+    builders::{Builders, Proposal, Target, Wanted},
     files::ThisMachine,
 };
 use crate::{
@@ -163,9 +163,12 @@ impl Builds {
         let mut later: Vec<(BTreeSet<String>, Vec<Target>)> = Vec::new();
         for job in self.0.iter().rev() {
             let users = services.iter().filter(|(image, _)| job.makes(image));
-            let mut wanted: BTreeSet<String> = users.flat_map(|(_, nodes)| nodes.keys().cloned()).collect();
+            let mut wanted = Wanted::default();
+            users.flat_map(|(_, nodes)| *nodes).for_each(|(architecture, node)| wanted.add(architecture, node));
             let derived = later.iter().filter(|(needed, _)| needed.iter().any(|image| job.makes(image)));
-            wanted.extend(derived.flat_map(|(_, targets)| targets).map(|target| target.architecture.clone()));
+            for target in derived.flat_map(|(_, targets)| targets) {
+                wanted.add(&target.architecture, target.node.as_deref().unwrap_or_default());
+            }
             let (targets, left_out) = builders.targets(&job.image, &job.head.platform, &wanted)?;
             warnings(&left_out);
             later.push((job.needed_images(), targets));
@@ -183,6 +186,9 @@ impl Builds {
         // By digest: the tag may be another image at a registry.
         let contexts = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
         head.contexts.extend(contexts.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
+        if !target.architecture.is_empty() {
+            self.pin_bases(&inputs, &mut head);
+        }
         let suffix = if target.architecture.is_empty() { String::new() } else { format!(" for {}", target.architecture) };
         line(format_args!("Building image {}{suffix}", job.image))?;
         let bases = inputs.base_images(&head).into_iter().filter(|image| !self.makes(image)).collect();
@@ -201,6 +207,17 @@ impl Builds {
         }
         warnings(&differing_bases(agent, &builder, &bases, platform).await);
         Ok(built)
+    }
+
+    /// Names the base images that the stack has built by their digests. They may have been built on another node than `head` will be,
+    /// whose tags are then outdated.
+    fn pin_bases(&self, inputs: &Inputs, head: &mut v1::BuildHead) {
+        for base in inputs.base_images(head) {
+            let is_replaced = head.contexts.keys().any(|name| ImageParts::of(name) == ImageParts::of(&base));
+            if let Some(built) = self.result(&base).filter(|_| !is_replaced) {
+                head.contexts.insert(base, format!("docker-image://{}", built.reference));
+            }
+        }
     }
 }
 
