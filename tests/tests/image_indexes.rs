@@ -14,19 +14,21 @@ fn all_images_of_an_index_have_two_copies_and_a_task_gets_that_of_its_node() {
     cluster.import_image("h1");
     let import = "tar -c -T /dev/null | rconctl image import --platform linux/riscv64 - foreign";
     cluster.lab.run("h2", &["sh", "-c", import]).unwrap().success().unwrap();
-    let create_index = |names: &[&str]| {
-        cluster.with_channel("h1", async |channel| {
-            let (mut client, mut images) = (ImagesClient::new(channel), Vec::new());
-            for name in names {
-                let request = v1::ResolveImageRequest { image: (*name).to_owned(), ..Default::default() };
-                images.push(v1::PinnedImage { image: client.resolve(request).await.unwrap().into_inner().reference });
-            }
-            anyhow::Ok(client.create_index(v1::CreateIndexRequest { images }).await?.into_inner().digest)
-        })
+    let resolve = |name: &str| {
+        let request = v1::ResolveImageRequest { image: name.to_owned(), ..Default::default() };
+        let found =
+            cluster.with_channel("h1", async |channel| anyhow::Ok(ImagesClient::new(channel).resolve(request).await?.into_inner()))?;
+        anyhow::ensure!(found.reference.contains('@'), "{found:?}");
+        Ok(v1::PinnedImage { image: found.reference })
     };
-    let index = eventually("h1 knows h2", || create_index(&["busybox", "foreign"]));
-    assert_eq!(create_index(&["foreign", "busybox"]).unwrap(), index);
-    assert!(create_index(&[]).is_err() && create_index(&["busybox", "busybox"]).is_err());
+    let create_index = |images: &[&v1::PinnedImage]| {
+        let request = v1::CreateIndexRequest { images: images.iter().copied().cloned().collect() };
+        cluster.with_channel("h1", async |channel| anyhow::Ok(ImagesClient::new(channel).create_index(request).await?.into_inner().digest))
+    };
+    let (native, foreign) = (resolve("busybox").unwrap(), eventually("h1 knows h2", || resolve("foreign")));
+    let index = create_index(&[&native, &foreign]).unwrap();
+    assert_eq!(create_index(&[&foreign, &native]).unwrap(), index);
+    assert!(create_index(&[]).is_err() && create_index(&[&native, &native]).is_err());
 
     let image = format!("busybox:latest@{index}");
     h1.line(&format!("service create -d --name web --init --replicas 0 {image} sleep 1000")).unwrap();
@@ -48,4 +50,14 @@ fn all_images_of_an_index_have_two_copies_and_a_task_gets_that_of_its_node() {
 
     h1.line("service update -d --image busybox web").unwrap();
     assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} web").unwrap(), image);
+
+    // The tag means the index for another service too, and for one that had another image meanwhile.
+    let image_of_second = || h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} second").unwrap();
+    h1.line("service create -d --name second --replicas 0 busybox").unwrap();
+    assert_eq!(image_of_second(), image);
+    cluster.lab.run("h1", &["sh", "-c", &import.replace("riscv64 - foreign", "s390x - other")]).unwrap().success().unwrap();
+    let narrowed = h1.finish(&["service", "update", "-d", "--image", "other", "second"]).unwrap();
+    assert!(narrowed.stderr.contains("nodes, because its image is only for linux/s390x"), "{narrowed:?}");
+    h1.line("service update -d --image busybox second").unwrap();
+    assert_eq!(image_of_second(), image);
 }

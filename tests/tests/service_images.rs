@@ -78,6 +78,34 @@ fn an_imported_image_of_another_architecture_is_scheduled_on_no_node() {
 }
 
 #[test]
+fn an_unpinned_service_is_limited_to_the_platform_of_its_import_before_another_architecture_joins() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    let (h1, docker) = (cluster.rconctl("h1"), rcon_tests::Docker::rcon(&cluster.lab, "h1"));
+    let import = "tar -c -T /dev/null | rconctl image import --platform linux/s390x - foreign";
+    cluster.lab.run("h1", &["sh", "-c", import]).unwrap().success().unwrap();
+    let platforms =
+        |name: &str| h1.object(&["service", "inspect", name]).unwrap()["Spec"]["TaskTemplate"]["Placement"]["Platforms"].clone();
+    for (name, flags) in [
+        ("pinned", IMAGE.to_owned()),
+        ("unpinned", format!("--no-resolve-image {IMAGE}")),
+        ("emulated", "--no-resolve-image foreign".into()),
+    ] {
+        h1.line(&format!("service create -d --replicas 0 --name {name} {flags}")).unwrap();
+    }
+    let spec =
+        serde_json::json!({"Name": "api", "Mode": {"Replicated": {"Replicas": 0}}, "TaskTemplate": {"ContainerSpec": {"Image": IMAGE}}});
+    assert_eq!(docker.request("POST", "/services/create", &spec).unwrap().status, 201);
+    let native = platforms("pinned");
+    assert_eq!(native.as_array().map(Vec::len), Some(1));
+    assert_eq!([platforms("unpinned"), platforms("api")], [native.clone(), native]);
+    assert_eq!(platforms("emulated").as_array().map_or(0, Vec::len), 0);
+}
+
+#[test]
 fn a_missing_image_shows_on_the_task_until_a_node_has_it() {
     if !machine_can() {
         return;

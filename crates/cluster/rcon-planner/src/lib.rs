@@ -34,7 +34,7 @@ pub use ingress::{check_constraint, ingress_nodes, is_ingress_node};
 pub use pending::{explain_pending, pending_details, pending_reasons};
 pub use pending_detail::pending_text;
 pub use planner::{Plan, Planner};
-pub use platform::architectures;
+pub use platform::{architectures, platform_warning};
 pub use policy::enforces_policy;
 pub use route_exposure::{exposed_route_moves, route_fallback_warnings, route_warnings};
 pub use spec::is_current;

@@ -29,26 +29,27 @@ pub async fn volume_warnings(api: &Api, headers: &HeaderMap, spec: &v1::ServiceS
     volumes::warnings(spec, &api.operations.images.declared_volumes(request).await.unwrap_or_default())
 }
 
-/// In a cluster of several architectures, limits a service to those of its image. Clients learn them only from registries, and an update
-/// without a lookup repeats those of the `current` image.
+/// Limits a service to the architectures of its image. Clients learn them only from registries, and an update without a lookup repeats
+/// those of the `current` image.
 pub async fn limit_platforms(api: &Api, headers: &HeaderMap, spec: &mut v1::ServiceSpec, current: Option<&v1::ServiceSpec>) {
     let platforms = |spec: &v1::ServiceSpec| Some(spec.task.as_ref()?.placement.as_ref()?.platforms.clone()).filter(|all| !all.is_empty());
     let Some(image) = image_of(spec).map(str::to_owned) else { return };
-    let is_stale = |current: &v1::ServiceSpec| {
-        image_of(current) != Some(image.as_str()) && !image.contains('@') && platforms(current) == platforms(spec)
-    };
+    let is_stale = |current: &v1::ServiceSpec| image_of(current) != Some(image.as_str()) && platforms(current) == platforms(spec);
     if current.is_some_and(|current| current.task == spec.task) || (platforms(spec).is_some() && !current.is_some_and(is_stale)) {
         return;
     }
     let Ok(mut control) = api.cluster.control() else { return };
     let Ok(cluster) = control.get_cluster(v1::GetClusterRequest { stale: true }).await else { return };
     let architectures = cluster.into_inner().architectures;
-    if architectures.len() > 1 {
-        let request = v1::FindPlatformsRequest { image, credentials: credentials(headers), architectures };
-        let found = api.operations.images.find_platforms(request).await.unwrap_or_default();
-        if !found.is_empty() {
-            spec.task.get_or_insert_default().placement.get_or_insert_default().platforms = found;
-        }
+    if architectures.is_empty() {
+        return;
+    }
+    // Without an answer an unchanged image keeps its platforms, so that it does not matter which manager is asked.
+    let kept = current.filter(|current| image_of(current) == Some(image.as_str())).and_then(platforms);
+    let request = v1::FindPlatformsRequest { image, credentials: credentials(headers), architectures };
+    let found = api.operations.images.find_platforms(request).await.ok().filter(|found| !found.is_empty());
+    if let Some(platforms) = found.or(kept) {
+        spec.task.get_or_insert_default().placement.get_or_insert_default().platforms = platforms;
     }
 }
 

@@ -138,6 +138,7 @@ pub(super) fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id:
     let mut warnings = spec.map(|spec| rcon_planner::volumes::warnings(state, before, spec)).unwrap_or_default();
     warnings.extend(spec.into_iter().flat_map(|spec| super::cluster_ports::warnings(state, spec)));
     warnings.extend(spec.into_iter().flat_map(|spec| rcon_planner::volumes::name_clashes(state, before, spec, None)));
+    warnings.extend(spec.and_then(|spec| rcon_planner::platform_warning(state, before, spec)));
     warnings.extend(super::routes::warnings(state, id));
     warnings.extend(spec.into_iter().flat_map(|spec| rcon_planner::route_warnings(before, spec)));
     warnings.extend(before.into_iter().flat_map(|before| rcon_planner::route_fallback_warnings(state, id, before)));

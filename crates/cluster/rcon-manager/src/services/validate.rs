@@ -124,6 +124,7 @@ fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) ->
             validated.warnings.extend(super::cluster_ports::warnings(state, &spec));
             validated.warnings.extend(current.and_then(|service| super::policy_warnings::lifted(service.spec.as_ref()?, &spec)));
             validated.warnings.extend(rcon_planner::route_warnings(current.and_then(|service| service.spec.as_ref()), &spec));
+            validated.warnings.extend(rcon_planner::platform_warning(state, current.and_then(|service| service.spec.as_ref()), &spec));
             forget_planned_ids(state, &preview.state, &mut spec);
             validated.network_names = views::network_names(state, [&spec]);
             validated.spec = Some(spec);

@@ -122,11 +122,13 @@ impl Images {
         let name: ImageName = asked.image.parse().map_err(bad_name)?;
         let credentials = transfers::credentials(asked.credentials);
         let mut resolved = self.transfers.resolve(&name, credentials.as_ref()).await;
-        let check = match updates::pinned_to(&name, &asked.current) {
+        let current = updates::pinned_to(&name, &asked.current);
+        self.prefer_index(&name, current.as_ref(), &mut resolved);
+        let check = match current {
             Some(current) => {
-                self.keep_index(&current, &mut resolved);
                 let check = self.transfers.check_update(&current, &resolved, credentials.as_ref()).await;
-                rcon_image::UpdateCheck { newer_build: check.newer_build.filter(|build| !self.is_in_index(&current, *build)), ..check }
+                let chosen = if check.keeps_current { current } else { ImageName { digest: resolved.digest, ..current } };
+                rcon_image::UpdateCheck { newer_build: check.newer_build.filter(|build| !self.is_in_index(&chosen, *build)), ..check }
             }
             None => rcon_image::UpdateCheck::default(),
         };

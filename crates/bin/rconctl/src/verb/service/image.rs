@@ -204,11 +204,11 @@ impl ImageFlags {
     }
 }
 
-/// The platforms of an image that is not pinned. They are looked up only in a cluster of several architectures.
+/// The platforms of an image that is not pinned. The registry is asked only in a cluster of several architectures.
 async fn unpinned_platforms(agent: &Agent, image: &str) -> Option<Vec<String>> {
     let cluster = answer(agent.control().get_cluster(v1::GetClusterRequest { stale: true })).await.ok()?;
-    let architectures = Some(cluster.architectures).filter(|architectures| architectures.len() > 1)?;
-    let credentials = credentials::for_image(image).await.ok().flatten();
+    let architectures = Some(cluster.architectures).filter(|architectures| !architectures.is_empty())?;
+    let credentials = if architectures.len() > 1 { credentials::for_image(image).await.ok().flatten() } else { None };
     let request = v1::FindPlatformsRequest { image: image.to_owned(), credentials, architectures };
     Some(answer(agent.images().find_platforms(request)).await.ok()?.platforms)
 }

@@ -33,6 +33,12 @@ impl Images {
 
     /// The platforms on which tasks can get an image; none if that is not known.
     pub async fn find_platforms(&self, asked: v1::FindPlatformsRequest) -> Result<Vec<String>, Failure> {
+        if let [only] = &asked.architectures[..] {
+            // This keeps a build off the nodes of another architecture that join later. A foreign one is left to an emulator.
+            let image = self.engine.images().resolve(&asked.image).ok();
+            let native = image.filter(|image| image.digests.is_empty() && image.platform.architecture() == only);
+            return Ok(native.iter().map(|image| image.platform.to_string()).collect());
+        }
         if let Some(image) = self.by_id(&asked.image) {
             return Ok(vec![image.platform.to_string()]);
         }
@@ -49,10 +55,18 @@ impl Images {
         Ok(platforms.iter().map(ToString::to_string).collect())
     }
 
-    /// A node's tag names the image of one architecture. A service whose index has that image keeps the index.
-    pub(super) fn keep_index(&self, current: &ImageName, resolved: &mut Resolved) {
-        if resolved.is_local_build && resolved.digest.is_some_and(|manifest| self.is_in_index(current, manifest)) {
-            (resolved.digest, resolved.platforms) = (current.digest, self.engine.images().index_platforms(current));
+    /// A node's tag names the image of one architecture, and a service needs the index of all that were built with it. That is the
+    /// service's `current` one if it has the image, or else the latest whose images are all here.
+    pub(super) fn prefer_index(&self, tag: &ImageName, current: Option<&ImageName>, resolved: &mut Resolved) {
+        let is_new = |manifest: &Digest| current.is_none_or(|current| current.digest != Some(*manifest));
+        let Some(manifest) = resolved.digest.filter(|manifest| resolved.is_local_build && tag.digest.is_none() && is_new(manifest)) else {
+            return;
+        };
+        let (store, pin) = (self.engine.images(), |digest: Digest| ImageName { digest: Some(digest), ..tag.clone() });
+        let latest =
+            || store.resolve(&pin(manifest).canonical()).ok()?.indexes.iter().rev().copied().map(pin).find(|index| store.has_all_of(index));
+        if let Some(index) = current.filter(|current| self.is_in_index(current, manifest)).cloned().or_else(latest) {
+            (resolved.digest, resolved.platforms) = (index.digest, store.index_platforms(&index));
         }
     }
 
