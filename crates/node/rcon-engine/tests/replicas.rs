@@ -300,6 +300,27 @@ async fn images_grow_as_they_fill_and_stay_allocated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_size_that_exceeds_the_disk_takes_no_space_and_can_be_corrected() {
+    let Some(node) = Node::standby().await else { return };
+    let resize = |size_bytes| node.engine.configure_replica(ID, ReplicaSettings { term: (1, 1), size_bytes, interval_ms: 1000 });
+    resize(2 << 40).await.unwrap();
+    eventually("the shortage is reported", || node.info().space_error.is_some()).await;
+    assert_eq!(node.path(IMAGE).with_extension("img").metadata().unwrap().len(), SIZE);
+    resize(2 * SIZE).await.unwrap();
+    eventually("the image grows", || (node.info().size_bytes, node.info().space_error) == (2 * SIZE, None)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_with_a_mount_inside_it_is_not_converted() {
+    let Some(node) = Node::plain().await else { return };
+    shell(&node.path(""), "mkdir share volumes/data/_data/wal; echo kept >share/file; mount --bind share volumes/data/_data/wal");
+    let converted = node.convert(&["data"]).await;
+    assert_eq!(shell(&node.path(""), "cat share/file; umount volumes/data/_data/wal"), "kept\n");
+    assert!(converted.unwrap_err().failure().to_string().contains("_data/wal") && node.is_plain());
+    node.convert(&["data"]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn on_a_full_disk_snapshots_give_way_to_writes_and_conversions_change_nothing() {
     let Some((primary, standby)) = Node::pair().await else { return };
     primary.fill("large", 120);

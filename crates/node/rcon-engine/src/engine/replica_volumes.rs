@@ -31,7 +31,7 @@ use crate::{
     replica::{Contents, State, bind, is_mounted},
     store::Change,
     unrecorded::names,
-    volume::{VolumeRecord, VolumeRequest, copy::clone_content, is_empty, is_mount_point, size_of, staging},
+    volume::{VolumeRecord, VolumeRequest, copy::clone_content, is_empty, is_mount_point, mount_below, size_of, staging},
 };
 
 /// Volumes that nobody can mount or remove while this value lives.
@@ -155,6 +155,7 @@ impl Inner {
             let (volumes, names) = (self.volumes.clone(), names.clone());
             on(contents, move |contents| step(&volumes, contents, &names))
         };
+        run(Volumes::refuse_inner_mounts).await?;
         let mut outcome = run(copy).await;
         if outcome.is_ok() {
             // No inventory sees a volume between its mark and its mount.
@@ -220,6 +221,14 @@ impl Volumes {
         }
         contents.commit(|state| state.duplicated.clear())?;
         state.volumes.difference(&marked).next().map_or(Ok(()), |name| Err(name_taken(name)))
+    }
+
+    /// A conversion deletes the original files, and would empty a file system that is mounted among them.
+    fn refuse_inner_mounts(&self, _: &Contents, names: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
+        let found = names.iter().find_map(|name| Some((name, mount_below(&self.paths.data(name))?)));
+        found.map_or(Ok(()), |(name, point)| {
+            Err(EngineError::replica(format!("volume `{name}` has a file system mounted inside it; unmount `{}`", point.display())))
+        })
     }
 
     fn copy_in(&self, contents: &Contents, names: &BTreeSet<VolumeName>) -> Result<(), EngineError> {

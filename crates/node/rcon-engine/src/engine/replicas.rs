@@ -9,20 +9,20 @@ use crate::{
     archive::{ArchiveInput, ArchiveOutput, output},
     engine::{Engine, Inner, blocking},
     error::EngineError,
-    replica::{self, Contents, IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot},
+    replica::{self, Contents, IncomingSnapshot, Replica, ReplicaInfo, ReplicaSettings, ReplicaSnapshot},
 };
 
 impl Engine {
     /// All replicas by their ids.
     #[must_use]
     pub fn replicas(&self) -> BTreeMap<u64, ReplicaInfo> {
-        self.inner.volumes.replicas.all().iter().map(|replica| (replica.id, replica.info())).collect()
+        self.inner.volumes.replicas.all().iter().map(|replica| (replica.id, self.inner.replica_info(replica))).collect()
     }
 
     /// One replica.
     #[must_use]
     pub fn replica(&self, id: u64) -> Option<ReplicaInfo> {
-        self.inner.volumes.replicas.get(id).map(|replica| replica.info())
+        self.inner.volumes.replicas.get(id).map(|replica| self.inner.replica_info(&replica))
     }
 
     /// Creates a replica without volumes, unless it exists.
@@ -170,6 +170,13 @@ impl Engine {
 }
 
 impl Inner {
+    fn replica_info(&self, replica: &Replica) -> ReplicaInfo {
+        let info = replica.info();
+        let mut volumes = info.volumes.iter().filter_map(|name| self.volumes.table.get(name));
+        let in_use = volumes.any(|volume| volume.mounted_for.try_lock().map_or(true, |containers| !containers.is_empty()));
+        ReplicaInfo { in_use, ..info }
+    }
+
     pub(super) async fn open_replica(&self, id: u64) -> Result<Contents, EngineError> {
         let missing = || EngineError::replica("this node does not have the volume's image");
         let replica = self.volumes.replicas.get(id).ok_or_else(missing)?;

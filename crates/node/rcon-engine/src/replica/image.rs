@@ -118,21 +118,22 @@ impl Image {
         self.with_mount("measure the image", |mounted| self.measure(mounted))
     }
 
-    /// Grows it to [`Space::desired_size`], or as far as the disk allows. It also allocates again what `fstrim` has freed.
+    /// Grows it to [`Space::attainable_size`], and fails if that is less than desired. It also allocates again what `fstrim` has freed.
     pub(crate) fn grow(&self, least_bytes: u64, incoming_bytes: u64) -> Result<(), EngineError> {
         self.with_mount("allocate disk space for the image", |mounted| {
             let file = File::options().write(true).open(&self.file)?;
             let (length, space) = (file.metadata()?.len(), self.measure(mounted)?);
             preallocate(&file, length)?;
             let desired = space.desired_size(least_bytes, incoming_bytes);
-            let possible = desired.clamp(length, length + space_of(&self.directory)?.spare());
+            let limit = length + space_of(&self.directory)?.spare();
+            let possible = space.attainable_size(least_bytes, incoming_bytes, limit).max(length);
             if possible > space.size {
                 extend(&file, possible)?;
                 mounted.device.resize()?;
                 btrfs::fill_device(&self.mount_point)?;
                 tracing::info!(image = %self.file.display(), bytes = possible, "grew the image of a replicated volume");
             }
-            if possible < desired { Err(shortage(desired - possible)) } else { Ok(()) }
+            if limit < desired { Err(shortage(desired - limit)) } else { Ok(()) }
         })
     }
 

@@ -20,6 +20,12 @@ impl Space {
         if expected.reaches(REPLICA_GROW_PERCENT) { whole_steps(expected.used * 2) } else { expected.size }
     }
 
+    /// The size to grow to if the disk allows at most `limit`. An image never shrinks, so a `least` that does not fit is not approached:
+    /// a mistyped size would take the whole disk for good.
+    pub(super) fn attainable_size(self, least: u64, incoming: u64, limit: u64) -> u64 {
+        self.desired_size(if least > limit { 0 } else { least }, incoming).min(limit)
+    }
+
     /// How much of a host's disk images may still take.
     pub(super) fn spare(self) -> u64 {
         whole_steps(self.size.saturating_sub(self.used).saturating_sub((self.size / 10).min(REPLICA_HOST_MARGIN_BYTES)))
@@ -61,6 +67,14 @@ mod tests {
             );
         }
         assert_eq!(Space { size: 1 << 30, used: 0, lacks_metadata: true }.desired_size(0, 0) >> 20, 1280);
+    }
+
+    #[test]
+    fn usage_takes_what_the_disk_has_and_a_requested_size_all_or_nothing() {
+        for (used, least, expected) in [(0, 1200, 1200), (0, 9000, 1024), (720, 0, 1200), (720, 9000, 1200)] {
+            let space = Space { size: 1 << 30, used: used << 20, lacks_metadata: false };
+            assert_eq!(space.attainable_size(least << 20, 0, 1200 << 20) >> 20, expected);
+        }
     }
 
     #[test]

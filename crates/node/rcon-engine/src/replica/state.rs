@@ -63,6 +63,8 @@ pub struct ReplicaInfo {
     pub mount_error: Option<String>,
     /// Why the image lacks disk space that it should have.
     pub space_error: Option<String>,
+    /// One of its volumes is mounted for a container, or is being mounted.
+    pub in_use: bool,
 }
 
 /// The file `state.json`. Fields without a comment are as in [`ReplicaInfo`].

@@ -27,15 +27,26 @@ impl FileSystem {
 
     /// `table` is in the format of fstab(5). Of several mounts on one point, the last is visible.
     fn find(table: &str, directory: &Path) -> Option<Self> {
-        let mounts = table.lines().filter_map(|line| {
-            let mut fields = line.split(' ').skip(1);
-            let (point, kind) = (fields.next()?, fields.next()?);
-            let point = point.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", "\\");
-            directory.starts_with(&point).then_some((point, kind))
-        });
-        let (point, kind) = mounts.max_by_key(|(point, _)| point.len())?;
+        let (point, kind) = mounts(table).filter(|(point, _)| directory.starts_with(point)).max_by_key(|(point, _)| point.len())?;
         Some(Self { mount_point: point.into(), is_shared: SHARED.split(' ').any(|shared| shared == kind) })
     }
+}
+
+/// A mount point inside a directory. Blocks.
+pub(crate) fn mount_below(directory: &Path) -> Option<PathBuf> {
+    let (table, directory) = (fs::read("/proc/self/mounts").ok()?, directory.canonicalize().ok()?);
+    mounts(&String::from_utf8_lossy(&table))
+        .map(|(point, _)| PathBuf::from(point))
+        .find(|point| *point != directory && point.starts_with(&directory))
+}
+
+/// The mount points of a table, with the types of their file systems.
+fn mounts(table: &str) -> impl Iterator<Item = (String, &str)> {
+    table.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        let (point, kind) = (fields.next()?, fields.next()?);
+        Some((point.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", "\\"), kind))
+    })
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ pub(crate) use copy::copy_content;
 pub(crate) use directory::{has_files, is_mount_point};
 pub(crate) use driver::Driver;
 pub use driver::volume_drivers;
+pub(crate) use file_system::mount_below;
 pub(crate) use filter::Filters;
 pub(crate) use layered::{changed_bytes, copy_changes, copy_layer, copy_upper};
 pub(crate) use marks::Marks;

@@ -64,20 +64,22 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.detach || args.off || code != ExitCode::SUCCESS {
         return Ok(code);
     }
-    let copying = meanwhile("copying to the standby", until_first_snapshot(agent, &args.volume, &node_id));
+    let copying = meanwhile("copying to the standby", until_replicated(agent, &args.volume, &node_id));
     interruptible("Use `rconctl volume ls --cluster` to check progress.", Box::pin(copying)).await
 }
 
-/// Fails when the managers keep reporting a problem.
-async fn until_first_snapshot(agent: &Agent, volume: &str, node_id: &[u8]) -> Outcome {
-    let failure =
-        |why: &str| Failure::new(FailureKind::FailedPrecondition, why).during(format!("volume `{volume}` has no usable standby yet"));
+/// Waits until the image has its size, and the standby a snapshot. Fails when the managers keep reporting a problem.
+async fn until_replicated(agent: &Agent, volume: &str, node_id: &[u8]) -> Outcome {
+    let failure = |why: &str| {
+        Failure::new(FailureKind::FailedPrecondition, why).during(format!("volume `{volume}` is not replicated as requested yet"))
+    };
     let (mut poller, mut last_progress) = (Poller::new(), Instant::now());
     loop {
         if let Some(rows) = poller.tolerate(primaries(agent).await)? {
             let view = rows.into_iter().find(|row| row.name == volume && row.node_id == node_id).and_then(|row| row.replication);
             let view = view.ok_or_else(|| failure("it was moved or converted back meanwhile").hint("run the command again"))?;
-            if view.recovery_point_ms.is_some() && view.problem.is_empty() {
+            let has_size = view.size_bytes >= view.settings.unwrap_or_default().size_bytes;
+            if has_size && view.recovery_point_ms.is_some() && view.problem.is_empty() {
                 return Ok(ExitCode::SUCCESS);
             }
             if view.problem.is_empty() {
