@@ -115,6 +115,29 @@ fn a_volume_is_converted_and_converted_back_with_its_files_and_their_owners() {
 }
 
 #[test]
+fn a_promotion_is_refused_while_a_standalone_container_uses_the_volume_even_if_the_loss_is_accepted() {
+    let Some(cluster) = three_hosts() else { return };
+    let (h1, h2) = (cluster.rconctl("h1"), cluster.rconctl("h2"));
+    replicate(&cluster, "", "1s");
+    h2.line(&format!("run -d --name dump --network none -v data:/data {IMAGE} sleep 1000")).unwrap();
+    assert_refused(h1, "volume promote --force --accept-loss data", "a container still uses it on node h2");
+    wait_for_db(h1, "h2", 3);
+    h2.line("rm --force dump").unwrap();
+    h1.line("volume promote --force --accept-loss data").unwrap();
+    wait_for_db(h1, "h3", 4);
+}
+
+#[test]
+fn a_size_that_exceeds_the_disk_fails_and_a_smaller_one_corrects_it() {
+    let Some(cluster) = three_hosts() else { return };
+    let h1 = cluster.rconctl("h1");
+    replicate(&cluster, "", "1s");
+    assert_refused(h1, "volume replicate --size 16T data", "MiB more free space");
+    h1.line("volume replicate --size 300M data").unwrap();
+    assert_eq!(shell(&cluster, "h1", &format!("find {} -name '*.img' -size +320M", cluster.lab.directory().display())).unwrap(), "");
+}
+
+#[test]
 fn the_standby_of_a_stack_outlasts_a_rollback_prunes_and_a_reboot_of_all_hosts() {
     let Some(cluster) = three_hosts() else { return };
     let (h1, file) = (cluster.rconctl("h1"), lab_file(&cluster, "compose.yaml"));

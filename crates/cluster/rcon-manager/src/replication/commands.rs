@@ -26,14 +26,16 @@ pub async fn replicate(shared: &Shared, request: &v1::ReplicateVolumeRequest) ->
 
 /// Returns when the slots can start on the new primary.
 pub async fn promote(shared: &Shared, request: &v1::PromoteVolumeRequest) -> Result<v1::ReplicationChange, Failure> {
+    let mut started = start(shared, request.dry_run, |standbys| standbys.catch_up_or_promote(request)).await?;
+    if request.dry_run {
+        return Ok(started.change);
+    }
     loop {
-        let started = start(shared, request.dry_run, |standbys| standbys.promote(request)).await?;
-        if !request.dry_run {
-            finish(shared, &started).await?;
-        }
-        if request.dry_run || !started.awaits_snapshot {
+        finish(shared, &started).await?;
+        if !started.awaits_snapshot {
             return Ok(started.change);
         }
+        started = start(shared, false, |standbys| standbys.promote(request)).await?;
     }
 }
 

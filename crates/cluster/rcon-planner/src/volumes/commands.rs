@@ -165,6 +165,13 @@ impl<'a> Change<'a> {
         let Some(node) = copy.node().filter(|_| !copy.external) else { return self.decision.edit.removed_copies.push(copy.clone()) };
         self.decision.answer.obsolete_nodes.push(node_name(self.state, self.name, node));
         self.decision.edit.copies.push(obsolete(self.state, copy));
+        if self.state.replication_of(&copy.name, node).is_some() {
+            let name = self.name;
+            self.decision.answer.warnings.push(format!(
+                "the standby of volume `{name}` belongs to the old copy; unless its service asks for one, give the new copy a standby \
+                 with `rconctl volume replicate --size SIZE {name}`"
+            ));
+        }
         // Its move cannot be committed any more, and would bring the files to where the slots may get their next copy.
         let moves_along =
             |other: &&v1::VolumeCopy| other.destination().is_some() && other.move_id == copy.move_id && other.name != copy.name;

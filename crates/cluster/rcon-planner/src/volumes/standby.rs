@@ -76,6 +76,11 @@ impl<'a> Standbys<'a> {
         })
     }
 
+    /// Whether the primary's image cannot be mounted or cannot grow, so that it may send nothing to any standby.
+    fn has_faulty_primary(self, record: &v1::Replication) -> bool {
+        self.image(record.id, record.primary()).is_some_and(|image| image.has_local_fault)
+    }
+
     /// The standby's newest snapshot, unless it is from a history that the primary does not continue.
     fn recovery_point(self, record: &v1::Replication) -> Option<&'a v1::ReplicaSnapshot> {
         let newest = self.image(record.id, record.standby())?.newest.as_ref()?;

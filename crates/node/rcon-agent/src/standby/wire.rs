@@ -17,6 +17,8 @@ pub(super) fn status(id: u64, info: &ReplicaInfo) -> v1::ReplicaStatus {
         sealed: info.sealed,
         size_bytes: info.size_bytes,
         used_bytes: info.used_bytes,
+        in_use: info.in_use,
+        has_local_fault: info.mount_error.is_some() || info.space_error.is_some(),
         ..Default::default()
     }
 }

@@ -7,7 +7,7 @@ use rcon_proto::{
 use rcon_types::NodeId;
 
 use super::{GRACE_MS, Standbys};
-use crate::{constraint, scheduler::check_node, volumes::moves::mounting_template};
+use crate::{constraint, platform::architecture, scheduler::check_node, spec::supports_platform, volumes::moves::mounting_template};
 
 /// How long a standby that has a snapshot may be down or failing before another node takes its place.
 const REPLACE_AFTER_MS: u64 = 3_600_000;
@@ -30,10 +30,14 @@ impl Standbys<'_> {
             return present;
         }
         // A node with a snapshot needs only an increment. Other nodes that were tried come last, in the order in which they were.
+        let own_architecture = record.primary().and_then(|primary| self.state.node(primary)).and_then(architecture);
         let rank = |(id, node): &(NodeId, &v1::Node)| {
+            // The files of some databases, such as PostgreSQL's indexes, depend on the architecture.
+            let is_foreign = architecture(node) != own_architecture;
             let is_behind_nat = node.description.as_ref().is_some_and(|description| description.behind_nat);
             let has_parent = present.is_none() && self.image(record.id, Some(*id)).is_some_and(|image| image.newest.is_some());
-            (!has_parent, record.former_ids.iter().position(|former| *former == node.id), is_behind_nat, self.other_images(record, *id))
+            let tried = record.former_ids.iter().position(|former| *former == node.id);
+            (!has_parent, tried, is_foreign, is_behind_nat, self.other_images(record, *id))
         };
         let must_take_over = present.is_some() && self.is_drained(record.primary());
         let check = |id: NodeId| if must_take_over { self.check_destination(record, id) } else { self.check_standby(record, id) };
@@ -56,7 +60,9 @@ impl Standbys<'_> {
         }
         let interval_ms = record.settings.unwrap_or_default().interval_ms;
         let is_stale = self.recovery_point(record).is_none_or(|point| is_long_ago(point.taken_ms.saturating_add(interval_ms)));
-        (is_stale && self.reports.contains_key(&id) && self.error(record).is_some())
+        let is_primarys_fault =
+            self.has_faulty_primary(record) && self.image(record.id, Some(id)).is_none_or(|image| image.error.is_empty());
+        (is_stale && self.reports.contains_key(&id) && self.error(record).is_some() && !is_primarys_fault)
             || blocks_drain
             || self.check_promotable(record, id).is_err()
     }
@@ -65,9 +71,17 @@ impl Standbys<'_> {
     pub(super) fn check_promotable(self, record: &v1::Replication, id: NodeId) -> Result<(), String> {
         self.check_names(record, id)?;
         let node = self.state.node(id).ok_or("it was removed")?;
-        let mut templates = self.claims(record).filter_map(|claim| mounting_template(self.state, claim));
-        let unsatisfied = templates.find(|template| !constraint::satisfied(template.task.as_ref(), node));
-        unsatisfied.map_or(Ok(()), |template| Err(format!("it does not satisfy the constraints of service `{}`", template.service_name)))
+        self.claims(record).filter_map(|claim| mounting_template(self.state, claim)).try_for_each(|template| {
+            let (task, service) = (template.task.as_ref(), &template.service_name);
+            if !constraint::satisfied(task, node) {
+                return Err(format!("it does not satisfy the constraints of service `{service}`"));
+            }
+            if supports_platform(task, node) {
+                Ok(())
+            } else {
+                Err(format!("the image of service `{service}` is not for its architecture"))
+            }
+        })
     }
 
     /// Why a node cannot become the standby.

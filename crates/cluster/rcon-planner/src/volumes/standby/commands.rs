@@ -27,6 +27,8 @@ pub struct Started {
     pub(super) primary: Option<NodeId>,
     /// A move has only chosen its destination as the standby, and is decided again when that has a snapshot.
     pub awaits_snapshot: bool,
+    /// The standby's snapshot that is too old for that.
+    pub(super) outdated: Option<v1::ReplicaSnapshot>,
     /// For the caller.
     pub change: v1::ReplicationChange,
 }
@@ -141,7 +143,7 @@ impl<'a> Standbys<'a> {
         let why = match record.phase() {
             ReplicationPhase::InDoubt => return Err(self.busy(record)),
             ReplicationPhase::Active if started.awaits_snapshot && record.standby() == started.primary => {
-                if self.is_caught_up(record) {
+                if self.is_caught_up(record) && self.recovery_point(record) != started.outdated.as_ref() {
                     return Ok(true);
                 }
                 is_down(record.primary()).or_else(|| is_down(record.standby())).or(error)
@@ -158,7 +160,10 @@ impl<'a> Standbys<'a> {
             ReplicationPhase::Active | ReplicationPhase::Ended if record.failure.is_empty() => return Err(superseded()),
             ReplicationPhase::Active | ReplicationPhase::Ended => {
                 let hint = if started.primary.is_some() && started.primary == record.standby() {
-                    format!("try again, or give up the latest writes with `rconctl volume promote --accept-loss {name}`")
+                    format!(
+                        "remove the cause, and try again; if the latest writes cannot be sent, give them up with \
+                         `rconctl volume promote --accept-loss {name}`"
+                    )
                 } else {
                     "remove the cause, and try again".to_owned()
                 };

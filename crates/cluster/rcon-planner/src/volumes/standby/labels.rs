@@ -12,6 +12,7 @@ use rcon_types::{Failure, FailureKind, NodeId, ServiceId};
 use super::{Standbys, choice::is_capable};
 use crate::{
     constraint,
+    spec::supports_platform,
     volumes::{commands::is_unavailable, mounts},
 };
 
@@ -55,10 +56,13 @@ pub fn validate(spec: &v1::ServiceSpec) -> Result<bool, Failure> {
 /// Says where labels, or their removal, will not have the effect that they suggest.
 pub(in crate::volumes) fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Vec<String> {
     let (wanted, earlier) = (labelled(spec.task.as_ref()), labelled(before.and_then(|before| before.task.as_ref())));
-    let suitable = || state.nodes().filter(|(_, node)| is_capable(node) && constraint::satisfied(spec.task.as_ref(), node)).count();
+    let may_run = |node: &v1::Node| constraint::satisfied(spec.task.as_ref(), node) && supports_platform(spec.task.as_ref(), node);
+    let suitable = || state.nodes().filter(|(_, node)| is_capable(node) && may_run(node)).count();
     let alone = wanted.first().filter(|_| suitable() < 2).map(|name| {
         let (name, service) = (name.escape_debug(), &spec.name);
-        format!("volume `{name}` has no standby until two nodes support btrfs and satisfy the constraints of service `{service}`")
+        format!(
+            "volume `{name}` has no standby until two nodes support btrfs, and satisfy the constraints and platforms of service `{service}`"
+        )
     });
     let kept = earlier.difference(&wanted).map(|name| name.escape_debug());
     kept.map(|name| format!("volume `{name}` keeps its standby until `rconctl volume replicate --off {name}`"))

@@ -6,7 +6,7 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, NodeId};
 
-use super::{Standbys, Started, first_volume, host, refusal, slots::users, store, with_nodes};
+use super::{GRACE_MS, Standbys, Started, first_volume, host, refusal, slots::users, store, with_nodes};
 use crate::volumes::{
     Decision,
     commands::{self, check_ready, obsolete},
@@ -69,8 +69,7 @@ impl Standbys<'_> {
         }
         let snapshot =
             self.image(old.id, Some(node)).and_then(|image| image.newest.as_ref()).filter(|newest| newest.volumes.contains(name));
-        let hint = "`rconctl volume ls --cluster` shows the standbys and their recovery points";
-        let snapshot = snapshot.ok_or_else(|| refusal(format!("node {target} has reported no snapshot of volume `{name}`"), hint))?;
+        let snapshot = snapshot.ok_or_else(|| self.without_snapshot(&old, name, &target))?;
         answer.change.replication = Some(self.view_at(&record, Some(snapshot)));
         if snapshot.incomplete && !request.accept_loss {
             let hint = format!("remove them, or leave their files behind with `rconctl volume promote --accept-loss {name} {target}`");
@@ -94,11 +93,51 @@ impl Standbys<'_> {
         Ok(Decision { edit: self.switch(&old, node, snapshot, None), answer })
     }
 
+    /// As [`Standbys::promote`], for the first write of a command. A move to a standby with an old snapshot waits for a new one, so that
+    /// the tasks keep running while the backlog is sent.
+    ///
+    /// # Errors
+    /// As [`Standbys::promote`].
+    pub fn catch_up_or_promote(self, request: &v1::PromoteVolumeRequest) -> Result<Decision<Started>, Failure> {
+        let decision = self.promote(request)?;
+        let is_due = |record: &&v1::Replication| {
+            let hands_over = request.is_move && !decision.answer.awaits_snapshot && record.standby() == decision.answer.primary;
+            // A primary without space takes no snapshot but its last.
+            hands_over && record.phase() == ReplicationPhase::Active && !self.has_faulty_primary(record)
+        };
+        let Some(record) = self.state.replication(decision.answer.id).filter(is_due) else { return Ok(decision) };
+        let Some(point) = self.recovery_point(record).filter(|point| self.now_ms.saturating_sub(point.taken_ms) > GRACE_MS) else {
+            return Ok(decision);
+        };
+        // A new step has a snapshot taken at once, but would cancel one that is being sent.
+        let taken = self.image(record.id, record.primary()).and_then(|image| image.newest.as_ref());
+        let is_sending = taken.is_some_and(|taken| taken.position() > point.position()) && self.error(record).is_none();
+        let edit = if is_sending { v1::EditVolumes::default() } else { store(self.enter(record, ReplicationPhase::Active)) };
+        Ok(Decision { edit, answer: Started { awaits_snapshot: true, outdated: Some(point.clone()), ..decision.answer } })
+    }
+
+    /// The refusal to promote an empty standby. It names the former standby with the newest snapshot.
+    fn without_snapshot(self, record: &v1::Replication, name: &String, target: &str) -> Failure {
+        let others = self.images(record.id).filter(|(node, _)| Some(*node) != record.primary());
+        let snapshots =
+            others.filter_map(|(node, image)| Some((node, image.newest.as_ref().filter(|newest| newest.volumes.contains(name))?)));
+        let hint = match snapshots.max_by_key(|(_, newest)| newest.position()) {
+            Some((node, _)) => {
+                format!("use an earlier standby with `rconctl volume promote {name} {}`", host(self.state, record, Some(node)))
+            }
+            None => "`rconctl volume ls --cluster` shows the standbys and their recovery points".to_owned(),
+        };
+        refusal(format!("node {target} has reported no snapshot of volume `{name}`"), hint)
+    }
+
     /// For a promotion without the primary's last snapshot.
     fn check_forced(self, request: &v1::PromoteVolumeRequest, record: &v1::Replication, needs_confirmation: bool) -> Result<(), Failure> {
         let (name, source) = (&request.volume, host(self.state, record, record.primary()));
         if self.is_ready(record.primary()) && users(self.state, record).next().is_some() {
             return Err(refusal(format!("a task still uses volume `{name}` on node {source}"), "scale its service to 0 first"));
+        }
+        if self.is_ready(record.primary()) && self.image(record.id, record.primary()).is_some_and(|image| image.in_use) {
+            return Err(refusal(format!("a container still uses volume `{name}` on node {source}"), "stop it first"));
         }
         let point = self.recovery_point(record).map(v1::ReplicaSnapshot::position);
         let is_later = |(node, image): (NodeId, &v1::ReplicaStatus)| {
@@ -160,7 +199,7 @@ impl Standbys<'_> {
         }
         let replication = Some(self.view(record));
         let change = v1::ReplicationChange { replication, slots, warnings, node_id: id_bytes(node), ..Default::default() };
-        Started { id: record.id, primary: Some(node), awaits_snapshot: false, change }
+        Started { id: record.id, primary: Some(node), change, ..Started::default() }
     }
 
     /// Begins a term on a node, and binds the slots to the volumes that it will make of a snapshot. The old copies become obsolete.

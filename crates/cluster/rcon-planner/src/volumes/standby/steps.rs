@@ -82,6 +82,9 @@ impl Standbys<'_> {
         }
         match (image.newest.as_ref().filter(|last| image.done && image.sealed && !last.incomplete), self.recovery_point(record)) {
             (Some(last), _) => Some(self.switch(record, standby, last, record.primary())),
+            (None, _) if record.accepts_loss && image.in_use => {
+                abandon(&format!("a container still uses it on node {}", host(self.state, record, record.primary())))
+            }
             (None, Some(point)) if record.accepts_loss => Some(self.switch(record, standby, point, None)),
             (None, _) if image.done => abandon("its last snapshot is incomplete"),
             (None, _) => abandon(&image.error),

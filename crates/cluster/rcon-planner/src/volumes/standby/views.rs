@@ -133,6 +133,9 @@ impl Standbys<'_> {
         } else if point.is_some_and(|point| point.incomplete) {
             let remedy = "replace the btrfs subvolumes inside the volume with directories".to_owned();
             (format!("the standby of volume `{name}` is incomplete: snapshots omit nested subvolumes"), remedy)
+        } else if point.is_some_and(|point| point.taken_ms.saturating_sub(self.now_ms) > GRACE_MS) {
+            let problem = format!("the lag of the standby of volume `{name}` is not known: its recovery point is in the future");
+            (problem, format!("synchronise the clocks of node {source} and the managers"))
         } else if is_active && is_late {
             let lag = point.map_or_else(|| "has no snapshot yet".to_owned(), |_| format!("is {} behind", age(lag_ms)));
             (format!("the standby of volume `{name}` {lag}"), format!("check the link from {source} to {standby}, or {another}"))
@@ -147,7 +150,8 @@ impl Standbys<'_> {
         let [source, standby] = [record.primary(), Some(node)].map(|node| host(self.state, record, node));
         if !self.is_drained(record.primary()) {
             // After a hand-over, the old primary needs a moment to remove its volumes.
-            let why = self.check_promotable(record, node).err().filter(|_| self.has_lasted(record, GRACE_MS))?;
+            let drained = || self.is_drained(Some(node)).then(|| "it is drained".to_owned());
+            let why = self.check_promotable(record, node).err().or_else(drained).filter(|_| self.has_lasted(record, GRACE_MS))?;
             return Some((format!("the standby of volume `{name}` on node {standby} cannot take over: {why}"), remedy));
         }
         let (why, remedy) = match (self.check_destination(record, node), self.claims_left_behind(record).first()) {

@@ -4,7 +4,7 @@ use rcon_planner::volumes::{adopt, forget, services_needing, standby::validate, 
 use rcon_proto::v1::{self, Availability, ReplicaAction, ServiceChange, op::Op};
 use rcon_state::State;
 
-use super::world::{VOLUME, World, database};
+use super::world::{HOSTS, VOLUME, World, database};
 use crate::{harness::log::node_id, simulation::host::Volume};
 
 impl World {
@@ -146,7 +146,9 @@ fn the_standby_of_a_forgotten_volume_is_kept() {
     let mut world = World::running(true);
     world.log.change(ServiceChange::Update, database(true).with(|spec| spec.replicas = Some(0)).into());
     world.expect(&[], (1, 2));
-    world.carry_out(forget(&world.log.state, &v1::ForgetVolumeRequest { volume: VOLUME.into(), ..Default::default() }).unwrap());
+    let change =
+        world.carry_out(forget(&world.log.state, &v1::ForgetVolumeRequest { volume: VOLUME.into(), ..Default::default() }).unwrap());
+    assert!(change.warnings.concat().contains("give the new copy a standby"), "{change:?}");
     world.expect(&[], (0, 0));
     world.promote(forced("h2")).unwrap();
     world.log.change(ServiceChange::Update, database(true).into());
@@ -238,6 +240,7 @@ fn a_drain_replaces_a_standby_that_cannot_take_over() {
     let mut world = World::running(true);
     world.set_availability(2, Availability::Drain);
     world.expect(&[1], (1, 2));
+    world.expect_problem("cannot take over: it is drained");
     world.set_availability(3, Availability::Pause);
     world.set_availability(1, Availability::Drain);
     world.expect(&[], (1, 2));
@@ -322,4 +325,79 @@ fn a_change_warns_of_each_service_that_would_write_beside_a_standby() {
     world.log.create(exporter);
     assert!(warns(&world, &database(true).0));
     assert!(!warns(&world, &database(false).0));
+}
+
+#[test]
+fn accepting_the_loss_does_not_start_a_second_writer_beside_a_standalone_container() {
+    let mut world = World::running(true);
+    world.node(1).has_standalone_user = true;
+    let started = world.promote(v1::PromoteVolumeRequest { accept_loss: true, ..Default::default() }).unwrap();
+    world.expect(&[1], (1, 2));
+    assert!(world.standbys().has_finished(&started).unwrap_err().message.contains("a container still uses it on node h1"));
+}
+
+#[test]
+fn a_fault_of_the_primary_does_not_replace_its_standby() {
+    let mut world = World::running(true);
+    world.node(1).failing.push(ReplicaAction::Serve);
+    world.log.now_ms += 7_200_000;
+    for _ in 0..200 {
+        world.step(false).unwrap();
+        assert_eq!(world.roles(), (1, 2));
+    }
+    world.expect_problem("fails on node h1");
+}
+
+#[test]
+fn promoting_an_empty_standby_names_the_former_one() {
+    let mut world = World::running(true);
+    world.node(3).failing.push(ReplicaAction::Receive);
+    world.replicate(v1::ReplicateVolumeRequest { standby_node: "h3".into(), ..Default::default() }).unwrap();
+    world.power_off(1);
+    world.expect(&[], (1, 3));
+    assert!(world.promote(forced("")).unwrap_err().hint.unwrap().contains("`rconctl volume promote data h2`"));
+    world.promote(forced("h2")).unwrap();
+    (0..20).try_for_each(|_| world.step(false)).unwrap();
+    assert_eq!(world.writers(), [2]);
+}
+
+#[test]
+fn a_standby_that_is_behind_is_a_problem_and_catches_up_before_a_move_stops_the_tasks() {
+    let mut world = World::running(true);
+    let request = v1::PromoteVolumeRequest { volume: VOLUME.into(), node: "h2".into(), is_move: true, ..Default::default() };
+    assert!(!world.standbys().catch_up_or_promote(&request).unwrap().answer.awaits_snapshot);
+    world.log.now_ms += 600_000;
+    world.expect_problem("is 10 min behind");
+    let started = world.carry_out(world.standbys().catch_up_or_promote(&request).unwrap());
+    assert!(started.awaits_snapshot && !world.standbys().has_finished(&started).unwrap());
+    world.expect(&[1], (1, 2));
+    assert!(world.standbys().has_finished(&started).unwrap());
+    world.promote(request).unwrap();
+    world.expect(&[2], (2, 1));
+}
+
+#[test]
+fn a_recovery_point_in_the_future_is_a_problem() {
+    let mut world = World::running(true);
+    world.log.now_ms -= 70_000;
+    world.expect_problem("is in the future");
+}
+
+#[test]
+fn a_standby_has_the_architecture_of_its_primary_if_it_can_and_always_one_of_the_image() {
+    let with_arm64 = |numbers: &[u16]| {
+        let mut world = World::running(false);
+        for number in HOSTS {
+            let architecture = if numbers.contains(&number) { "aarch64" } else { "x86_64" };
+            world.log.describe_node(number, |node| node.architecture = architecture.into());
+        }
+        world.replicate(Default::default()).unwrap();
+        world
+    };
+    with_arm64(&[2]).expect(&[1], (1, 3));
+    let mut world = with_arm64(&[2, 3]);
+    world.expect(&[1], (1, 2));
+    world.log.change(ServiceChange::Update, database(false).placement(|placement| placement.platforms = vec!["linux/amd64".into()]).into());
+    world.expect(&[1], (1, 2));
+    world.expect_problem("is not for its architecture");
 }

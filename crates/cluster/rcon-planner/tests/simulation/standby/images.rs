@@ -17,6 +17,8 @@ pub struct Node {
     pub images: BTreeMap<u64, Image>,
     /// It fails in these actions, as with a full disk.
     pub failing: Vec<ReplicaAction>,
+    /// A container that is no task has the volume mounted.
+    pub has_standalone_user: bool,
 }
 
 #[derive(Default)]
@@ -76,6 +78,10 @@ impl Node {
                 self.images.insert(record.id, image);
             }
         }
+        for Image { status, .. } in self.images.values_mut() {
+            status.in_use = !status.live_volumes.is_empty() && (self.host.has_writer(VOLUME) || self.has_standalone_user);
+            status.has_local_fault = self.failing.contains(&ReplicaAction::Serve);
+        }
         streams
     }
 
@@ -85,7 +91,9 @@ impl Node {
         (status.term, status.settings) = (record.term, record.settings);
         match order.action() {
             action if self.failing.contains(&action) => return Err("no space left on device"),
-            ReplicaAction::Convert | ReplicaAction::HandOver | ReplicaAction::Revert if !status.done && host.has_writer(VOLUME) => {
+            ReplicaAction::Convert | ReplicaAction::HandOver | ReplicaAction::Revert
+                if !status.done && (host.has_writer(VOLUME) || self.has_standalone_user) =>
+            {
                 return Err("a container uses the volume");
             }
             // It is done when the standby has answered.

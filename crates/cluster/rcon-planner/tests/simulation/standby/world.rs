@@ -86,7 +86,13 @@ impl World {
             log.describe_node(number, |node| node.standby_support = Some(v1::StandbySupport { usable: true, reason: String::new() }));
             nodes.insert(
                 number,
-                Node { host: Host::new(number, log.now_ms), orders: Vec::new(), images: BTreeMap::new(), failing: Vec::new() },
+                Node {
+                    host: Host::new(number, log.now_ms),
+                    orders: Vec::new(),
+                    images: BTreeMap::new(),
+                    failing: Vec::new(),
+                    has_standalone_user: false,
+                },
             );
         }
         log.create(spec.into());
