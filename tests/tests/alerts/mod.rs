@@ -145,3 +145,20 @@ fn crashes_failed_jobs_and_full_disks_are_reported_once_a_hanging_receiver_answe
     assert_eq!(receiver.request(2).json()["status"], "resolved");
     expect_status(&cluster, "No problems found.");
 }
+
+#[test]
+fn a_failing_backup_and_a_certificate_that_cannot_be_ordered_are_reported() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager_with(Cluster::own_disks(1))) else { return };
+    cluster.import_image("h1");
+    let (h1, receiver) = (cluster.rconctl("h1"), Receiver::start(&cluster, 1));
+    h1.line(&format!("swarm update --alert-url {} --alert-after 2s", receiver.url)).unwrap();
+    shell(&cluster, "h1", "touch backups; ! rconctl swarm update --backup-key ../backup.key").unwrap();
+    let title = "The last backup of the cluster's state failed or lacks copies";
+    assert_eq!(receiver.request(0).json()["title"], title);
+    shell(&cluster, "h1", "rm backups; rconctl swarm backup --now").unwrap();
+    assert_eq!(receiver.request(1).json()["title"], format!("Resolved: {title}"));
+
+    h1.line("swarm update --acme-directory https://127.0.0.1:1/directory --acme-email ops@example.org").unwrap();
+    h1.line(&format!("service create -d --name web --route host=web.example.org,port=80 --init {IMAGE} httpd -f")).unwrap();
+    assert_eq!(receiver.request(2).json()["title"], "No valid certificate for web.example.org");
+}
