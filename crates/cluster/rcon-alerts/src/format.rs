@@ -52,6 +52,12 @@ pub(crate) struct Payload {
 }
 
 impl Notification {
+    /// The message of `--alert-test`, while so many reported problems are open.
+    #[must_use]
+    pub fn test(open: usize) -> Self {
+        Self { open, ..Self::default() }
+    }
+
     /// A summary in one line.
     #[must_use]
     pub fn title(&self) -> String {

@@ -60,7 +60,7 @@ impl AlertsHandler for AlertsApi {
 
 async fn send_test(shared: &Shared, used: &v1::Alerting) -> Result<v1::AlertStatus, Failure> {
     settings::require_url(used)?;
-    let error = post(shared, used, &Notification::default()).await.err().map(|error| error.reason);
+    let error = post(shared, used, &Notification::test(used.reported.len())).await.err().map(|error| error.reason);
     record(shared, |now| {
         if now.alert_url == used.alert_url {
             now.alert_error = error.clone().unwrap_or_default();
