@@ -3,11 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use rcon_compat::text::printable;
-use rcon_proto::v1::{self, ReplicationPhase, TaskCause, TaskState};
+use rcon_proto::{
+    Bytes,
+    v1::{self, ReplicationPhase, TaskCause, TaskState},
+};
 use rcon_types::{Availability, Failure, FailureKind};
 
 use crate::{
@@ -21,6 +24,9 @@ use crate::{
     verb::volume::{STALL, standby},
 };
 
+/// Longer than the minute after which the leader replaces a standby that cannot take over.
+const STANDBY_PATIENCE: Duration = Duration::from_secs(90);
+
 /// The names of slots, each with the name of its service.
 pub type Slots = BTreeMap<String, String>;
 
@@ -31,7 +37,8 @@ pub async fn slots(agent: &Agent, node: &str) -> Result<Slots, Report> {
     Ok(active.map(|view| (view.name, view.service_name)).collect())
 }
 
-/// Waits until no task runs on a node that is being drained, and the replacements in `drained` run or are known not to.
+/// Waits until no task runs on a node that is being drained, and the replacements in `drained` run or are known not to. Fails if a volume
+/// with a standby stays on the node.
 pub async fn wait(agent: &Agent, node: String, mut drained: Slots) -> Outcome {
     let notice = format!("Use `rconctl node ps {}` to check progress.", printable(&node));
     interruptible(&notice, async {
@@ -61,16 +68,9 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, last_progress: &mu
     let (left, shown) = (slots(agent, node).await?, printable(node));
     drained.extend(left.clone());
     let mut notes = Vec::new();
-    if !left.is_empty() {
-        let current = answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default();
-        if current.availability() != Availability::Drain.into() {
-            let message = format!("the drain of node `{shown}` was cancelled: its availability has changed");
-            return Err(Failure::new(FailureKind::Conflict, message).into());
-        }
-        if current.state() == v1::NodeState::Down {
-            notes.push(format!("node `{shown}` is down, so it cannot confirm that its tasks have stopped"));
-            return Ok(Progress { frame: Frame::default(), done: Some(notes) });
-        }
+    if !left.is_empty() && draining_node(agent, node).await?.state() == v1::NodeState::Down {
+        notes.push(format!("node `{shown}` is down, so it cannot confirm that its tasks have stopped"));
+        return Ok(Progress { frame: Frame::default(), done: Some(notes) });
     }
     let newest = newest_tasks(agent, drained).await?;
     let starting = newest.iter().filter_map(|view| view.task.as_ref()).filter(|task| is_starting(task)).count();
@@ -82,13 +82,21 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, last_progress: &mu
         return Ok(Progress { frame: frame(text, problems(&newest)), done: None });
     }
     let moving = replicated_volumes(agent, &newest).await?;
-    let is_switching = |view: &v1::ReplicationView| matches!(view.phase(), ReplicationPhase::HandingOver | ReplicationPhase::Promoting);
-    if moving.iter().any(|view| is_switching(view) && view.problem.is_empty()) {
-        *last_progress = Instant::now();
-    }
-    // The leader needs a moment to begin a move, and to place the task after it.
-    if !moving.is_empty() && last_progress.elapsed() < STALL {
-        return Ok(Progress { frame: frame(format!("volumes moving to their standbys: {}", moving.len()), Vec::new()), done: None });
+    if !moving.is_empty() {
+        let drained_id = draining_node(agent, node).await?.id;
+        let staying = || moving.iter().filter(|(primary, _)| *primary == drained_id).map(|(_, view)| view);
+        let promoting = moving.iter().map(|(_, view)| view).filter(|view| view.phase() == ReplicationPhase::Promoting);
+        if staying().chain(promoting).any(|view| view.problem.is_empty()) {
+            *last_progress = Instant::now();
+        }
+        // The leader also needs a moment to place the task after a move.
+        if last_progress.elapsed() < if staying().any(|view| !view.standby.is_empty()) { STANDBY_PATIENCE } else { STALL } {
+            return Ok(Progress { frame: frame(format!("volumes moving to their standbys: {}", moving.len()), Vec::new()), done: None });
+        }
+        if let Some(view) = staying().next() {
+            let failure = Failure::new(FailureKind::FailedPrecondition, &view.problem).hint(&view.remedy);
+            return Err(failure.during(format!("node `{shown}` still has the data of a service, which is stopped")).into());
+        }
     }
     notes.extend(newest.iter().filter_map(warning));
     let ended = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
@@ -97,11 +105,21 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, last_progress: &mu
     Ok(Progress { frame: frame(format!("no task runs on {shown}"), Vec::new()), done: Some(notes) })
 }
 
-/// The volumes with a standby whose slots should run and do not.
-async fn replicated_volumes(agent: &Agent, newest: &[v1::TaskView]) -> Result<Vec<v1::ReplicationView>, Report> {
+/// Fails if the node is not being drained any more.
+async fn draining_node(agent: &Agent, node: &str) -> Result<v1::Node, Report> {
+    let current = answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default();
+    if current.availability() != Availability::Drain.into() {
+        let message = format!("the drain of node `{}` was cancelled: its availability has changed", printable(node));
+        return Err(Failure::new(FailureKind::Conflict, message).into());
+    }
+    Ok(current)
+}
+
+/// The replicated volumes whose slots should run and do not, each with the id of its primary.
+async fn replicated_volumes(agent: &Agent, newest: &[v1::TaskView]) -> Result<Vec<(Bytes, v1::ReplicationView)>, Report> {
     let is_waiting = |slot: &String| newest.iter().any(|view| view.name == *slot && warning(view).is_some());
     let rows = standby::primaries(agent).await?.into_iter().filter(|row| row.slots.iter().any(is_waiting));
-    Ok(rows.filter_map(|row| row.replication).filter(|view| !view.standby.is_empty()).collect())
+    Ok(rows.filter_map(|row| Some((row.node_id, row.replication?))).collect())
 }
 
 /// The newest task of each slot.
