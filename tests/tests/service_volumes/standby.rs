@@ -18,6 +18,13 @@ fn replicate(cluster: &Cluster, service_flags: &str, interval: &str) {
     wait_for_db(h1, "h2", 2);
 }
 
+/// Runs `db` on h2, on a new volume that asks for a standby.
+fn create_with_labels(manager: Rconctl<'_>) {
+    let mount = "src=data,dst=/data,volume-label=rcon.standby=1,volume-label=rcon.standby.size=256M";
+    manager.line(&format!("service create -d --name db --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
+    wait_for_db(manager, "h2", 1);
+}
+
 fn shell(cluster: &Cluster, host: &str, line: &str) -> anyhow::Result<String> {
     Ok(cluster.lab.run(host, &["sh", "-ec", line])?.success()?.trim().to_owned())
 }
@@ -125,6 +132,28 @@ fn a_promotion_is_refused_while_a_standalone_container_uses_the_volume_even_if_t
     h2.line("rm --force dump").unwrap();
     h1.line("volume promote --force --accept-loss data").unwrap();
     wait_for_db(h1, "h3", 4);
+}
+
+#[test]
+fn a_drain_fails_while_a_replicated_volume_cannot_leave_the_node() {
+    let Some(cluster) = Standby::is_supported().then(|| cluster(2)).flatten() else { return };
+    let h1 = cluster.rconctl("h1");
+    h1.line("node update --availability pause h1").unwrap();
+    create_with_labels(h1);
+    assert_refused(h1, "node update --availability drain --wait h2", "node `h2` still has the data of a service");
+}
+
+#[test]
+fn a_volume_that_is_removed_and_at_once_created_again_is_in_a_new_image() {
+    let Some(cluster) = Standby::is_supported().then(|| cluster(2)).flatten() else { return };
+    let h1 = cluster.rconctl("h1");
+    h1.line("node update --availability pause h1").unwrap();
+    for _ in 0..3 {
+        create_with_labels(h1);
+        h1.line("service exec db.1 grep -q '/data btrfs' /proc/mounts").unwrap();
+        h1.line("service rm db").unwrap();
+        eventually("the volume is removed", || h1.line("volume rm --node h2 data"));
+    }
 }
 
 #[test]

@@ -230,6 +230,10 @@ impl Advice<'_> {
         };
         let target = targets.iter().copied().filter(is_free).take(TRIED_DESTINATIONS).find(is_accepted);
         let mut remedies = Vec::new();
+        let has_standby = state.replication_of(name, node).is_some_and(|record| record.standby().is_some());
+        if has_standby && state.node(node).is_some_and(|node| node.availability() == Availability::Drain) {
+            remedies.push("wait until the volume has moved to its standby".to_owned());
+        }
         if state.node(node).is_some_and(|node| matches!(node.availability(), Availability::Pause | Availability::Drain)) {
             remedies.push(format!("use that node again with `rconctl node update --availability active {host}`"));
         }

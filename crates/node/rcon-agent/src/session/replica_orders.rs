@@ -30,8 +30,6 @@ pub(crate) struct Progress {
     /// With SERVE: the standby has got a snapshot under this order, or there is none.
     pub(crate) has_sent: bool,
     pub(crate) failure: Option<Failure>,
-    /// The volumes that were in the image at the last change.
-    pub(crate) volumes: Vec<String>,
 }
 
 impl ReplicaOrders {
@@ -93,11 +91,12 @@ impl ReplicaOrders {
         self.entries.send_modify(|_| {});
     }
 
-    /// Returns when this node is the primary of a task's replicated volumes, and they are writable.
-    pub(crate) async fn until_served(&self, task: &v1::Task) -> Result<(), Failure> {
+    /// Returns when this node is the primary of a task's replicated volumes, and they are writable. `holds` says whether an image
+    /// has a volume now.
+    pub(crate) async fn until_served(&self, task: &v1::Task, holds: impl Fn(u64, &str) -> bool) -> Result<(), Failure> {
         let mut entries = self.watch();
         for volume in &task.volumes {
-            while volume.replicated && !is_served(&entries.borrow_and_update(), &volume.name)? {
+            while volume.replicated && !is_served(&entries.borrow_and_update(), volume, &holds)? {
                 self.set_wanted(true);
                 let _ = timeout(REPLICA_POLL, entries.changed()).await;
             }
@@ -106,10 +105,13 @@ impl ReplicaOrders {
     }
 }
 
-fn is_served(entries: &BTreeMap<u64, Progress>, name: &String) -> Result<bool, Failure> {
-    for entry in entries.values().filter(|entry| entry.order.replication.as_ref().is_some_and(|own| own.volumes.contains(name))) {
+fn is_served(entries: &BTreeMap<u64, Progress>, volume: &v1::TaskVolume, holds: impl Fn(u64, &str) -> bool) -> Result<bool, Failure> {
+    let name = &volume.name;
+    for (id, entry) in entries.iter().filter(|(_, entry)| entry.order.replication.as_ref().is_some_and(|own| own.volumes.contains(name))) {
         match (entry.order.action(), &entry.failure) {
-            (ReplicaAction::Serve, _) if entry.done && entry.volumes.contains(name) => return Ok(true),
+            (ReplicaAction::Serve, _) if entry.done && holds(*id, name) => return Ok(true),
+            // The order is about a removed volume of that name. The managers replace it when they hear of the removal.
+            (ReplicaAction::Serve, _) if entry.done && !volume.must_exist => {}
             (ReplicaAction::Serve, _) if entry.done => {
                 return Err(Failure::new(FailureKind::NotFound, format!("volume `{name}` is missing in its image on this node")));
             }
@@ -133,13 +135,16 @@ mod tests {
         let give = |action: ReplicaAction| {
             orders.replace(vec![v1::ReplicaOrder { action: action.into(), replication: Some(replication.clone()) }]);
         };
-        let served = || is_served(&orders.entries.borrow(), &name).unwrap();
+        let volume = |must_exist| v1::TaskVolume { name: name.clone(), must_exist, ..Default::default() };
+        let check = |must_exist, is_in_image| is_served(&orders.entries.borrow(), &volume(must_exist), |_, _| is_in_image);
+        let served = || check(true, true).unwrap();
         give(ReplicaAction::Serve);
         assert!(!served());
-        let done = Progress { done: true, volumes: vec![name.clone()], ..orders.get(7).unwrap() };
+        let done = Progress { done: true, ..orders.get(7).unwrap() };
         orders.update(7, done.clone());
         give(ReplicaAction::Serve);
         assert!(served());
+        assert!(check(true, false).is_err() && !check(false, false).unwrap(), "the volume has been removed from the image");
         give(ReplicaAction::HandOver);
         give(ReplicaAction::Serve);
         orders.update(7, done);

@@ -75,7 +75,6 @@ impl Worker {
                     if is_lasting && must_wait { REPLICA_LONG_RETRY } else { backoff.advance() }
                 }
             };
-            progress.volumes = wire::status(id, &self.engine.replica(id).unwrap_or_default()).live_volumes;
             self.ledger.replica_orders().update(id, progress.clone());
             superseded.run_until_cancelled(sleep(pause)).await;
         }

@@ -307,9 +307,10 @@ impl Worker {
     async fn await_replicas(&self) -> Result<bool, Failure> {
         let Some(assigned) = self.assigned() else { return Ok(false) };
         let mut assignment = self.assignment.clone();
+        let holds = |id: u64, name: &str| self.executor.operations.volumes.is_in_replica(id, name);
         tokio::select! {
             biased;
-            served = self.executor.ledger.replica_orders().until_served(&assigned.task) => served.map(|()| true),
+            served = self.executor.ledger.replica_orders().until_served(&assigned.task, holds) => served.map(|()| true),
             _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => Ok(false),
         }
     }

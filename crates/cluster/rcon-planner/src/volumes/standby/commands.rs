@@ -97,8 +97,10 @@ impl<'a> Standbys<'a> {
             left => left,
         };
         let Some(record) = record else { return self.copy(name, &request.from_node).map(|_| Decision::default()) };
-        let is_lost = self.image(record.id, record.primary()).is_some_and(|image| image.live_volumes.is_empty() && !image.error.is_empty())
-            || self.lacks_copy(&record);
+        let lacks_volumes = |image: &v1::ReplicaStatus| {
+            image.live_volumes.is_empty() && (!image.error.is_empty() || record.phase() == ReplicationPhase::Active)
+        };
+        let is_lost = self.image(record.id, record.primary()).is_some_and(lacks_volumes) || self.lacks_copy(&record);
         let Some(node) = record.primary().filter(|node| self.is_ready(Some(*node)) && !is_lost) else {
             if !request.force {
                 let hint = format!("use it with `rconctl volume promote {name}`, or delete it with --force");

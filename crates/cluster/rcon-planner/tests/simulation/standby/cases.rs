@@ -142,6 +142,20 @@ fn the_standby_goes_with_a_volume_that_is_removed_after_its_service() {
 }
 
 #[test]
+fn a_volume_that_is_removed_and_at_once_created_again_gets_a_new_standby() {
+    let mut world = World::running(true);
+    let old = world.record().unwrap().id;
+    world.log.apply(vec![Op::RemoveService(world.log.service("web").id.clone())]);
+    world.expect(&[], (1, 2));
+    world.remove_volume(1);
+    world.report_volumes(1);
+    world.forget_writes();
+    world.log.create(database(true).into());
+    world.expect(&[1], (1, 3));
+    assert!(world.record().unwrap().id != old && world.images() == [1, 3], "{}", world.describe());
+}
+
+#[test]
 fn the_standby_of_a_forgotten_volume_is_kept() {
     let mut world = World::running(true);
     world.log.change(ServiceChange::Update, database(true).with(|spec| spec.replicas = Some(0)).into());
@@ -245,6 +259,7 @@ fn a_drain_replaces_a_standby_that_cannot_take_over() {
     world.set_availability(1, Availability::Drain);
     world.expect(&[], (1, 2));
     world.expect_problem("node h2 cannot take it");
+    assert!(world.pending_reason().contains("wait until the volume has moved to its standby"), "{}", world.describe());
     world.set_availability(3, Availability::Active);
     world.expect(&[3], (3, 1));
 }

@@ -181,6 +181,17 @@ impl World {
         }
     }
 
+    /// The database is meant to start empty.
+    pub const fn forget_writes(&mut self) {
+        self.head = 0;
+    }
+
+    /// Stores a node's inventory ahead of its other reports.
+    pub fn report_volumes(&mut self, number: u16) {
+        let update = inventory_update(&self.log.state, node_id(number), &self.nodes[&number].host.inventory());
+        self.log.apply(Vec::from_iter(update.map(Op::UpdateVolumeInventory)));
+    }
+
     pub fn remove_obsolete(&mut self, number: u16) {
         let (state, node) = (&self.log.state, node_id(number));
         // A task that never started leaves an empty volume, which keeps its node from being the standby.
