@@ -49,6 +49,9 @@ struct Up {
     /// Number of machines; each can keep one CPU busy
     #[arg(long, default_value_t = 1)]
     hosts: usize,
+    /// Number of hosts in namespaces, which come before the machines
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    namespace_hosts: usize,
     /// Memory of each machine, in MiB
     #[arg(long, value_name = "N", default_value_t = VirtualMachine::default().memory_mebibytes)]
     memory_mib: u64,
@@ -85,10 +88,9 @@ pub fn run(arguments: VmsArgs) -> anyhow::Result<ExitCode> {
     };
     let verb = match arguments.verb {
         Verb::Up(up) => {
-            lab::bring_up_with(&LabOptions {
-                hosts: vec![host(&up, processor)?; up.hosts],
-                ..LabOptions::new(LabName::new(&arguments.id)?, 0)
-            })?;
+            let mut options = LabOptions::new(LabName::new(&arguments.id)?, up.namespace_hosts);
+            options.hosts.extend(vec![host(&up, processor)?; up.hosts]);
+            lab::bring_up_with(&options)?;
             return Ok(ExitCode::SUCCESS);
         }
         Verb::Demo(manner) => return demo::run_on_machines(&arguments.id, &manner, processor),
