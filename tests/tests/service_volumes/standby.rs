@@ -140,7 +140,10 @@ fn a_drain_fails_while_a_replicated_volume_cannot_leave_the_node() {
     let h1 = cluster.rconctl("h1");
     h1.line("node update --availability pause h1").unwrap();
     create_with_labels(h1);
-    assert_refused(h1, "node update --availability drain --wait h2", "node `h2` still has the data of a service");
+    // The second command finds no task on the node.
+    for _ in 0..2 {
+        assert_refused(h1, "node update --availability drain --wait h2", "node `h2` still has a replicated volume");
+    }
 }
 
 #[test]

@@ -91,7 +91,6 @@ fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progre
         let condition = match action {
             // During the first copy, an error makes it choose another standby.
             ReplicaAction::Serve if entry.has_sent => info.mount_error.or(info.space_error),
-            ReplicaAction::Receive if image.newest.is_some() => info.mount_error.or(info.space_error),
             ReplicaAction::Serve | ReplicaAction::Receive | ReplicaAction::Wait => info.mount_error,
             _ => None,
         };
@@ -125,17 +124,5 @@ mod tests {
         assert_eq!(error(), "");
         orders.update(7, Progress { has_sent: true, ..orders.get(7).unwrap() });
         assert_eq!(error(), "cannot grow");
-    }
-
-    #[test]
-    fn a_standby_that_cannot_grow_reports_that_once_it_has_a_snapshot() {
-        let (orders, replication) = (ReplicaOrders::default(), Some(v1::Replication { id: 7, ..Default::default() }));
-        orders.replace(vec![v1::ReplicaOrder { action: ReplicaAction::Receive.into(), replication }]);
-        let error = |snapshots| {
-            let image = ReplicaInfo { space_error: Some("cannot grow".to_owned()), snapshots, ..Default::default() };
-            statuses(&BTreeMap::from([(7, image)]), &orders.watch().borrow()).remove(0).error
-        };
-        let snapshot = wire::parse_snapshot(&v1::ReplicaSnapshot { volumes: vec!["data".to_owned()], ..Default::default() }).unwrap();
-        assert_eq!([Vec::new(), vec![snapshot]].map(error), ["", "cannot grow"]);
     }
 }

@@ -7,10 +7,7 @@ use std::{
 };
 
 use rcon_compat::text::printable;
-use rcon_proto::{
-    Bytes,
-    v1::{self, ReplicationPhase, TaskCause, TaskState},
-};
+use rcon_proto::v1::{self, ReplicationPhase, TaskCause, TaskState};
 use rcon_types::{Availability, Failure, FailureKind};
 
 use crate::{
@@ -43,9 +40,9 @@ pub async fn wait(agent: &Agent, node: String, mut drained: Slots) -> Outcome {
     let notice = format!("Use `rconctl node ps {}` to check progress.", printable(&node));
     interruptible(&notice, async {
         let (mut poller, mut screen) = (Poller::new(), Screen::new(false));
-        let mut last_progress = Instant::now();
+        let mut timers = Timers { progress: Instant::now(), departure: Instant::now() };
         loop {
-            if let Some(progress) = poller.tolerate(look(agent, &node, &mut drained, &mut last_progress).await)? {
+            if let Some(progress) = poller.tolerate(look(agent, &node, &mut drained, &mut timers).await)? {
                 screen.show(progress.frame)?;
                 if let Some(notes) = progress.done {
                     warnings(&notes);
@@ -58,13 +55,20 @@ pub async fn wait(agent: &Agent, node: String, mut drained: Slots) -> Outcome {
     .await
 }
 
+struct Timers {
+    /// When the drain last made progress.
+    progress: Instant,
+    /// When a task or a replicated volume was last seen leaving the node.
+    departure: Instant,
+}
+
 struct Progress {
     frame: Frame,
     /// Set when the wait is over, to the warnings.
     done: Option<Vec<String>>,
 }
 
-async fn look(agent: &Agent, node: &str, drained: &mut Slots, last_progress: &mut Instant) -> Result<Progress, Report> {
+async fn look(agent: &Agent, node: &str, drained: &mut Slots, timers: &mut Timers) -> Result<Progress, Report> {
     let (left, shown) = (slots(agent, node).await?, printable(node));
     drained.extend(left.clone());
     let mut notes = Vec::new();
@@ -76,27 +80,14 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, last_progress: &mu
     let starting = newest.iter().filter_map(|view| view.task.as_ref()).filter(|task| is_starting(task)).count();
     let frame = |text: String, problems| Frame { lines: vec![("drain".to_owned(), text)], problems };
     if !left.is_empty() || starting > 0 {
-        *last_progress = Instant::now();
+        *timers = Timers { progress: Instant::now(), departure: Instant::now() };
         let text =
             if left.is_empty() { format!("replacements starting: {starting}") } else { format!("tasks left on {shown}: {}", left.len()) };
         return Ok(Progress { frame: frame(text, problems(&newest)), done: None });
     }
-    let moving = replicated_volumes(agent, &newest).await?;
-    if !moving.is_empty() {
-        let drained_id = draining_node(agent, node).await?.id;
-        let staying = || moving.iter().filter(|(primary, _)| *primary == drained_id).map(|(_, view)| view);
-        let promoting = moving.iter().map(|(_, view)| view).filter(|view| view.phase() == ReplicationPhase::Promoting);
-        if staying().chain(promoting).any(|view| view.problem.is_empty()) {
-            *last_progress = Instant::now();
-        }
-        // The leader also needs a moment to place the task after a move.
-        if last_progress.elapsed() < if staying().any(|view| !view.standby.is_empty()) { STANDBY_PATIENCE } else { STALL } {
-            return Ok(Progress { frame: frame(format!("volumes moving to their standbys: {}", moving.len()), Vec::new()), done: None });
-        }
-        if let Some(view) = staying().next() {
-            let failure = Failure::new(FailureKind::FailedPrecondition, &view.problem).hint(&view.remedy);
-            return Err(failure.during(format!("node `{shown}` still has the data of a service, which is stopped")).into());
-        }
+    let moving = moving_volumes(agent, node, &newest, timers).await?;
+    if moving > 0 {
+        return Ok(Progress { frame: frame(format!("volumes moving to their standbys: {moving}"), Vec::new()), done: None });
     }
     notes.extend(newest.iter().filter_map(warning));
     let ended = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
@@ -115,11 +106,34 @@ async fn draining_node(agent: &Agent, node: &str) -> Result<v1::Node, Report> {
     Ok(current)
 }
 
-/// The replicated volumes whose slots should run and do not, each with the id of its primary.
-async fn replicated_volumes(agent: &Agent, newest: &[v1::TaskView]) -> Result<Vec<(Bytes, v1::ReplicationView)>, Report> {
+/// The number of replicated volumes that are still to be waited for. Fails when one cannot leave the node.
+async fn moving_volumes(agent: &Agent, node: &str, newest: &[v1::TaskView], timers: &mut Timers) -> Result<usize, Report> {
+    let rows = standby::primaries(agent).await?;
+    if rows.is_empty() {
+        return Ok(0);
+    }
+    let node_id = draining_node(agent, node).await?.id;
     let is_waiting = |slot: &String| newest.iter().any(|view| view.name == *slot && warning(view).is_some());
-    let rows = standby::primaries(agent).await?.into_iter().filter(|row| row.slots.iter().any(is_waiting));
-    Ok(rows.filter_map(|row| Some((row.node_id, row.replication?))).collect())
+    let views = |is_meant: &dyn Fn(&v1::VolumeView) -> bool| -> Vec<&v1::ReplicationView> {
+        rows.iter().filter(|row| is_meant(row)).filter_map(|row| row.replication.as_ref()).collect()
+    };
+    let (staying, moved) = (views(&|row| row.node_id == node_id), views(&|row| row.node_id != node_id && row.slots.iter().any(is_waiting)));
+    // A hand-over is no progress by itself, as the leader repeats one that fails.
+    if staying.iter().any(|view| view.problem.is_empty() && view.phase() != ReplicationPhase::HandingOver) {
+        timers.progress = Instant::now();
+    }
+    if !staying.is_empty() || moved.iter().any(|view| view.problem.is_empty() && view.phase() == ReplicationPhase::Promoting) {
+        timers.departure = Instant::now();
+    }
+    let is_stuck = |view: &&&v1::ReplicationView| {
+        !view.problem.is_empty() && timers.progress.elapsed() >= if view.standby.is_empty() { STALL } else { STANDBY_PATIENCE }
+    };
+    if let Some(view) = staying.iter().find(is_stuck) {
+        let failure = Failure::new(FailureKind::FailedPrecondition, &view.problem).hint(&view.remedy);
+        return Err(failure.during(format!("node `{}` still has a replicated volume", printable(node))).into());
+    }
+    // The leader needs a moment to place the task after a move.
+    Ok(staying.len() + if timers.departure.elapsed() < STALL { moved.len() } else { 0 })
 }
 
 /// The newest task of each slot.
