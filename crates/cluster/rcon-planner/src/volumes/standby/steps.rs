@@ -92,14 +92,16 @@ impl Standbys<'_> {
     }
 
     /// Volumes that were removed after their services leave the record, and the standby goes with the last one. If the whole image has
-    /// disappeared instead, the standby stays. A copy that is not used yet and is not in the image is a new volume of the same name.
+    /// disappeared instead, or a lost volume was forgotten, the standby stays.
+    /// A copy that is not used yet and is not in the image is a new volume of the same name.
     fn without_removed_volumes(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {
         let image = self.answer(record, ReplicaAction::Serve)?;
         let mut kept = record.clone();
         let is_used = |name: &String| self.state.volume_copy(name, primary).is_some_and(|copy| copy.used);
         kept.volumes.retain(|name| image.live_volumes.contains(name) || is_used(name));
+        let was_forgotten = self.copies(record).iter().any(|copy| copy.reset != 0);
         match kept.volumes.len() {
-            0 if image.term == record.term => Some(self.ended(record)),
+            0 if image.term == record.term && !was_forgotten => Some(self.ended(record)),
             0 => Some(detached(record)),
             count => (count < record.volumes.len()).then_some(kept),
         }

@@ -139,6 +139,9 @@ impl Standbys<'_> {
         } else if is_active && is_late {
             let lag = point.map_or_else(|| "has no snapshot yet".to_owned(), |_| format!("is {} behind", age(lag_ms)));
             (format!("the standby of volume `{name}` {lag}"), format!("check the link from {source} to {standby}, or {another}"))
+        } else if is_active && point.and(self.image(record.id, record.standby())).is_some_and(|image| image.has_local_fault) {
+            let problem = format!("the standby of volume `{name}` cannot grow: node {standby} lacks disk space");
+            (problem, format!("free some there, or {another}"))
         } else {
             return self.obstacle(record, format!("remove the cause, or {another}")).filter(|_| is_active);
         })

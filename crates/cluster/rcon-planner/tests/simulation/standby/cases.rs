@@ -156,6 +156,29 @@ fn a_volume_that_is_removed_and_at_once_created_again_gets_a_new_standby() {
 }
 
 #[test]
+fn the_standby_of_a_lost_volume_is_kept_when_its_slot_starts_empty_on_the_same_node() {
+    let mut world = World::running(true);
+    let old = world.record().unwrap().id;
+    world.log.change(ServiceChange::Update, database(true).with(|spec| spec.replicas = Some(0)).into());
+    world.expect(&[], (1, 2));
+    world.remove_volume(1);
+    world.log.change(ServiceChange::Update, database(true).into());
+    world.expect(&[], (1, 2));
+    world.forget_writes();
+    world.carry_out(forget(&world.log.state, &v1::ForgetVolumeRequest { volume: VOLUME.into(), ..Default::default() }).unwrap());
+    world.expect(&[1], (1, 3));
+    assert!(world.node(2).images[&old].status.newest.is_some(), "{}", world.describe());
+}
+
+#[test]
+fn a_standby_that_cannot_grow_is_a_problem() {
+    let mut world = World::running(true);
+    world.node(2).failing.push(ReplicaAction::Serve);
+    world.expect(&[1], (1, 2));
+    world.expect_problem("cannot grow");
+}
+
+#[test]
 fn the_standby_of_a_forgotten_volume_is_kept() {
     let mut world = World::running(true);
     world.log.change(ServiceChange::Update, database(true).with(|spec| spec.replicas = Some(0)).into());
