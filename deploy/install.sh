@@ -14,7 +14,7 @@ fail() {
 fetch() { # NAME MAX_BYTES
     curl --disable --fail --silent --show-error --location --globoff --proto "$protocols" --connect-timeout 60 --speed-time 60 --max-time 3600 \
         --max-filesize "$2" --output "$work/$1" "$url/$(echo "$1" | sed 's/+/%2B/g')" ||
-        fail "could not download $url/$1" "check that curl is installed and reaches that address"
+        fail "could not download $url/$1" "check that curl is installed and reaches that address, and that $to has free space"
 }
 
 main() {
@@ -31,6 +31,8 @@ main() {
     target=$(uname -sm | sed 's/Linux /linux-/; s/Darwin /macos-/; s/arm64/aarch64/')
     from_source='build it in a clone: cargo install --locked --path crates/bin/rconctl'
     to=${RCON_INSTALL_DIR:-$([ -w /usr/local/bin ] && echo /usr/local/bin || echo "$HOME/.local/bin")}
+    case $to in \~ | \~/*) to=$HOME${to#?} ;; esac # The shell leaves a quoted ~ as it is.
+    command -v sha256sum >/dev/null || command -v shasum >/dev/null || fail "there is no program to verify the checksum" "install sha256sum or shasum"
     # Beside the destination, so that the last step is a rename, and because /tmp may be mounted noexec.
     work=$(mkdir -p "$to" && mktemp -d "$to/.rconctl.XXXXXX") || fail "cannot write to $to" "set RCON_INSTALL_DIR to another directory"
     trap 'rm -rf "$work"' EXIT
@@ -45,7 +47,7 @@ main() {
     [ "${digest%% *}" = "${line%% *}" ] || fail "the checksum of $name is not the one in SHA256SUMS" "nothing was installed; try again, or use another mirror"
     tar -xzOf - rconctl <"$work/$name" >"$work/rconctl"
     chmod 755 "$work/rconctl"
-    version=$("$work/rconctl" --version) || fail "rconctl does not run here; it needs glibc 2.34 or macOS 11" "$from_source"
+    version=$("$work/rconctl" --version) || fail "rconctl does not run here; it needs glibc 2.34 or macOS 11, and $to must not be mounted noexec" "$from_source"
     mv -f "$work/rconctl" "$to/"
     echo "Installed $version in $to."
     [ "$(command -v rconctl)" = "${to%/}/rconctl" ] || echo "To use it, put $to at the start of your PATH."

@@ -83,8 +83,9 @@ fn the_installer_warns_of_http_and_does_not_show_the_login_of_its_mirror() {
     let url = format!("http://me:hunter2@{}", server.local_addr().unwrap());
     drop(server);
     let mut shell = Command::new("sh");
-    shell.arg(file("deploy/install.sh")).env("RCON_RELEASE_URL", url).env("RCON_INSTALL_DIR", directory.path()).env("no_proxy", "*");
-    let output = shell.output().unwrap();
+    shell.arg(file("deploy/install.sh")).env("RCON_RELEASE_URL", url).env("RCON_INSTALL_DIR", "~/bin").env("no_proxy", "*");
+    let output = shell.env("HOME", directory.path()).current_dir(directory.path()).output().unwrap();
+    assert!(directory.path().join("bin").is_dir() && !directory.path().join("~").exists());
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains("could not download http://127.0.0.1:"), "{said}");
     assert!(said.contains("without TLS") && !said.contains("hunter2"), "{said}");
