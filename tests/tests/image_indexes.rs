@@ -60,4 +60,18 @@ fn all_images_of_an_index_have_two_copies_and_a_task_gets_that_of_its_node() {
     assert!(narrowed.stderr.contains("nodes, because its image is only for linux/s390x"), "{narrowed:?}");
     h1.line("service update -d --image busybox second").unwrap();
     assert_eq!(image_of_second(), image);
+
+    // An archive brings the index back with all its images.
+    let archive = cluster.lab.directory().join("images.tar").display().to_string();
+    h1.line(&format!("save --output {archive} busybox")).unwrap();
+    let other = Cluster::hosts(1);
+    other.rconctl("h1").line(&format!("load --input {archive}")).unwrap();
+    for line in [foreign, format!("image inspect --format {{{{.Id}}}} {image}")] {
+        assert_eq!(other.rconctl("h1").line(&line).unwrap(), h1.line(&line).unwrap());
+    }
+
+    // A build that has changed for another architecture only is the tag's new meaning.
+    let rebuilt = format!("busybox:latest@{}", create_index(&[&native, &resolve("other").unwrap()]).unwrap());
+    h1.line("service update -d --image busybox second").unwrap();
+    assert_eq!(image_of_second(), rebuilt);
 }

@@ -37,6 +37,8 @@ pub const NESTED_INDEXES: usize = 16;
 pub const SPARSE_FILE_BYTES: u64 = 256 << 20;
 /// Most images that one archive may bring.
 pub const IMAGES_AN_ARCHIVE: usize = 1000;
+/// The longest index of a build for several architectures that is read from an archive.
+pub(crate) const BUILT_INDEX_BYTES: usize = 16 << 10;
 /// An interrupted transfer that nobody has taken up again for this long is removed when the daemon starts.
 pub const PARTIAL_LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
 

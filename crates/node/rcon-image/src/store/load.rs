@@ -25,13 +25,14 @@ use crate::{
     image::{descriptor, manifest},
     index_walk::IndexWalk,
     layers::Unpacked,
-    limits::{COPY_BYTES, DOCUMENT_BYTES, IMAGES_AN_ARCHIVE},
+    limits::{BUILT_INDEX_BYTES, COPY_BYTES, DOCUMENT_BYTES, IMAGES_AN_ARCHIVE},
     pins::Pins,
     platform::{Platform, is_attestation},
     reference::Reference,
     store::{
         ImageStore, Names,
-        save::{NAME, REF_NAME, blob_path},
+        multi_platform::built_images,
+        save::{BUILT_INDEXES, NAME, REF_NAME, blob_path},
     },
 };
 
@@ -65,6 +66,8 @@ struct Loading<'store> {
     found: BTreeMap<ImageId, (Digest, BTreeSet<Reference>)>,
     /// Layers of `manifest.json` so far, by diff id.
     layers: BTreeMap<Digest, Descriptor>,
+    /// The documents that [`BUILT_INDEXES`] names.
+    built_indexes: Vec<Vec<u8>>,
 }
 
 impl ImageStore {
@@ -78,7 +81,15 @@ impl ImageStore {
     pub fn load(&self, input: &mut dyn Read, platform: &Platform) -> Result<Vec<Loaded>, ImageError> {
         let unpacked = self.unpack_stream(input)?;
         let archive = Layout::open(&unpacked.root())?;
-        let mut loading = Loading { store: self, pins: self.pins(), archive, platform, found: BTreeMap::new(), layers: BTreeMap::new() };
+        let mut loading = Loading {
+            store: self,
+            pins: self.pins(),
+            archive,
+            platform,
+            found: BTreeMap::new(),
+            layers: BTreeMap::new(),
+            built_indexes: Vec::new(),
+        };
         loading.take_all()?;
         // All layers first: an image whose neighbour is bad is not taken either.
         for (manifest, _) in loading.found.values() {
@@ -91,6 +102,7 @@ impl ImageStore {
             self.publish(&loading.pins, &manifest, Names { references: references.clone(), ..Names::default() })?;
             loaded.push(Loaded { id, references });
         }
+        loading.built_indexes.iter().try_for_each(|document| self.add_index(document).map(drop))?;
         Ok(loaded)
     }
 
@@ -123,7 +135,12 @@ impl Loading<'_> {
         if let Some(index) = self.archive.document("index.json")? {
             let index: ImageIndex = parse_listing(&index, "index.json")?;
             let (entries, platform) = (limited(index.manifests())?, self.platform);
-            entries.iter().filter(|entry| is_wanted(entry, entries, platform)).try_for_each(|entry| self.take_oci(entry))?;
+            let built = self.take_built_indexes(&index)?;
+            let is_built = |entry: &Descriptor| parse_digest(entry.digest()).is_ok_and(|digest| built.contains(&digest));
+            entries
+                .iter()
+                .filter(|entry| is_built(entry) || is_wanted(entry, entries, platform))
+                .try_for_each(|entry| self.take_oci(entry))?;
         }
         if let Some(images) = self.archive.document("manifest.json")? {
             let images: Vec<DockerImage> = parse_listing(&images, "manifest.json")?;
@@ -133,6 +150,17 @@ impl Loading<'_> {
             return Err(ImageError::Archive("it has neither an index.json nor a manifest.json that names images".into()));
         }
         Ok(())
+    }
+
+    /// Reads the indexes of builds for several architectures, and returns the manifests that they list.
+    fn take_built_indexes(&mut self, index: &ImageIndex) -> Result<BTreeSet<Digest>, ImageError> {
+        let listed = index.annotations().as_ref().and_then(|annotations| annotations.get(BUILT_INDEXES));
+        let digests: Vec<Digest> = listed.iter().flat_map(|text| text.split(',')).filter_map(|digest| digest.parse().ok()).collect();
+        // A tool that copies the layout may keep the annotation, and drop the blobs that no entry leads to.
+        for digest in limited(&digests)? {
+            self.built_indexes.extend(self.archive.document(&blob_path(digest))?.filter(|document| document.len() <= BUILT_INDEX_BYTES));
+        }
+        Ok(self.built_indexes.iter().flat_map(|document| built_images(document)).map(|(manifest, _)| manifest).collect())
     }
 
     /// An image of an OCI layout. An index in the index is an image for several machines.

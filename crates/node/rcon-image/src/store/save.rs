@@ -13,7 +13,7 @@ use crate::{
     documents::{blobs, document, parse_digest, read_manifest},
     error::ImageError,
     image::Image,
-    reference::{Reference, has_no_tag},
+    reference::{ImageName, Reference, has_no_tag},
     store::{ImageStore, find},
 };
 
@@ -21,6 +21,8 @@ use crate::{
 pub(super) const NAME: &str = "io.containerd.image.name";
 /// Image specification, annotations.md.
 pub(super) const REF_NAME: &str = "org.opencontainers.image.ref.name";
+/// In `index.json`: the digests of the indexes of [`ImageStore::create_index`] that are among the blobs. Other tools ignore them.
+pub(super) const BUILT_INDEXES: &str = "rcon.build.indexes";
 /// The media type of a manifest that does not say its own.
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
@@ -29,7 +31,7 @@ type Chosen = (Arc<Image>, BTreeSet<Reference>);
 
 impl ImageStore {
     /// Writes images with all that belongs to them as a tar archive. An image named without a tag comes with all its tags; one named by
-    /// its id without names.
+    /// its id without names. One that was built for several architectures comes with the others, and with their index.
     ///
     /// # Errors
     /// When there is no such image, or the archive cannot be written.
@@ -61,7 +63,16 @@ impl ImageStore {
                 "Layers": layers.collect::<Result<Vec<_>, ImageError>>()?,
             }));
         }
-        let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": index});
+        let mut index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": index});
+        let mut built = Vec::new();
+        for digest in chosen.values().flat_map(|(image, _)| &image.indexes).filter(|digest| written.insert(**digest)) {
+            let bytes = self.content.document(digest)?;
+            append(&mut archive, &blob_path(digest), bytes.len() as u64, &mut &bytes[..])?;
+            built.push(digest.to_string());
+        }
+        if !built.is_empty() {
+            index["annotations"] = json!({BUILT_INDEXES: built.join(",")});
+        }
         let documents =
             [("index.json", index), ("manifest.json", Value::Array(manifests)), ("oci-layout", json!({"imageLayoutVersion": "1.0.0"}))];
         for (name, value) in documents {
@@ -90,6 +101,11 @@ impl ImageStore {
                 let (image, name) = find(&images, text)?;
                 chosen.entry(image.id).or_insert_with(|| (image, BTreeSet::new())).1.extend(name);
             }
+        }
+        let named = texts.iter().filter_map(|text| text.parse::<ImageName>().ok()?.digest);
+        let indexes: BTreeSet<Digest> = chosen.values().filter_map(|(image, _)| image.indexes.last().copied()).chain(named).collect();
+        for image in images.values().filter(|image| image.indexes.iter().any(|index| indexes.contains(index))) {
+            chosen.entry(image.id).or_insert_with(|| (image.clone(), BTreeSet::new()));
         }
         Ok(chosen)
     }

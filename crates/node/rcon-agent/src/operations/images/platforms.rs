@@ -56,7 +56,7 @@ impl Images {
     }
 
     /// A node's tag names the image of one architecture, and a service needs the index of all that were built with it. That is the
-    /// service's `current` one if it has the image, or else the latest whose images are all here.
+    /// latest whose images are all here. A node without the tag may have got the indexes in any order, and prefers the `current` one.
     pub(super) fn prefer_index(&self, tag: &ImageName, current: Option<&ImageName>, resolved: &mut Resolved) {
         let is_new = |manifest: &Digest| current.is_none_or(|current| current.digest != Some(*manifest));
         let Some(manifest) = resolved.digest.filter(|manifest| resolved.is_local_build && tag.digest.is_none() && is_new(manifest)) else {
@@ -65,7 +65,9 @@ impl Images {
         let (store, pin) = (self.engine.images(), |digest: Digest| ImageName { digest: Some(digest), ..tag.clone() });
         let latest =
             || store.resolve(&pin(manifest).canonical()).ok()?.indexes.iter().rev().copied().map(pin).find(|index| store.has_all_of(index));
-        if let Some(index) = current.filter(|current| self.is_in_index(current, manifest)).cloned().or_else(latest) {
+        let kept = || current.filter(|current| self.is_in_index(current, manifest)).cloned();
+        let has_tag = store.resolve(&tag.canonical()).is_ok();
+        if let Some(index) = if has_tag { latest().or_else(kept) } else { kept().or_else(latest) } {
             (resolved.digest, resolved.platforms) = (index.digest, store.index_platforms(&index));
         }
     }
