@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use rcon_proto::v1;
+use rcon_state::State;
 
 use crate::{constraint, platform::architecture};
 
@@ -23,6 +24,20 @@ pub fn build_nodes<'a>(nodes: &[&'a v1::Node], task: Option<&v1::TaskSpec>) -> B
         });
     }
     chosen
+}
+
+/// The slots whose volumes are looked at.
+const EXAMINED_SLOTS: u64 = 1_000;
+
+/// Leaves only the architectures that cannot be built now if a slot's volume is on one of them. The deploy then fails, instead of giving
+/// the slot an image that it cannot run when its node returns.
+pub fn require_volume_architectures(state: &State, spec: &v1::ServiceSpec, chosen: &mut BTreeMap<&str, Option<&v1::Node>>) {
+    let claims = (1..=spec.replicas.unwrap_or(1).min(EXAMINED_SLOTS)).flat_map(|slot| state.claims_of_slot(&spec.name, slot));
+    let mut architectures = claims.filter_map(|claim| architecture(state.node(claim.node()?)?));
+    let has_volumes = spec.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
+    if has_volumes && architectures.any(|name| chosen.get(name).is_some_and(Option::is_none)) {
+        chosen.retain(|_, builder| builder.is_none());
+    }
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ mod view;
 pub mod volumes;
 
 pub use batch::CompactOp;
-pub use build_nodes::build_nodes;
+pub use build_nodes::{build_nodes, require_volume_architectures};
 pub use constraint::satisfies_constraint;
 pub use cron::{Schedule, ScheduleError};
 pub use ingress::{check_constraint, ingress_nodes, is_ingress_node};

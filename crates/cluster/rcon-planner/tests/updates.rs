@@ -35,6 +35,30 @@ fn order_parallelism_and_delay_set_the_pace() {
 }
 
 #[test]
+fn an_image_for_fewer_architectures_takes_a_global_service_off_the_others_without_holding_up_its_update() {
+    for spec in [global(), global().start_first()] {
+        let mut cluster = Cluster::running(3, spec.clone());
+        cluster.log.describe_node(1, |node| node.architecture = "aarch64".into());
+        cluster.update(spec.image("v2").monitor(0).placement(|placement| placement.platforms = vec!["linux/amd64".into()]));
+        let events = cluster.run(30).join(", ");
+        assert!(["down h1 v1", "up h2 v2", "up h3 v2"].iter().all(|event| events.contains(event)), "{events}");
+        assert_eq!(cluster.update_state(), UpdateState::Completed);
+        assert!(
+            matches!(&cluster.pending_reasons()[..], [reason] if reason.contains("node.platform.arch!=arm64")),
+            "{:?}",
+            cluster.pending_reasons()
+        );
+    }
+}
+
+#[test]
+fn an_image_that_no_node_can_run_leaves_a_global_service_running() {
+    let mut cluster = Cluster::running(3, global());
+    cluster.update(global().image("v2").placement(|placement| placement.platforms = vec!["linux/arm64".into()]));
+    assert!(cluster.run(30).len() <= 1);
+}
+
+#[test]
 fn start_first_uses_a_free_node_before_it_gives_up_its_order() {
     let spec = web(2).start_first().host_port(80);
     let mut cluster = Cluster::running(4, spec.clone());

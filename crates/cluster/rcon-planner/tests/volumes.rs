@@ -344,3 +344,17 @@ fn a_run_of_a_global_job_waits_for_its_volume() {
     let job = cluster.log.service("backup").status.clone().unwrap().job.unwrap();
     assert_eq!((job.iteration, job.finished_ms), (1, 0));
 }
+
+#[test]
+fn no_architecture_is_built_while_that_of_a_slots_volume_has_no_ready_node() {
+    for (arm64_node, expected) in [(1, vec![("arm64", false)]), (2, vec![("amd64", true), ("arm64", false)])] {
+        let mut cluster = Cluster::running(2, db(1));
+        cluster.log.describe_node(arm64_node, |node| node.architecture = "aarch64".into());
+        cluster.disconnect(arm64_node);
+        cluster.run(10);
+        let (state, spec) = (&cluster.log.state, cluster.service().spec.as_ref().unwrap());
+        let mut chosen = rcon_planner::build_nodes(&state.nodes().map(|(_, node)| node).collect::<Vec<_>>(), spec.task.as_ref());
+        rcon_planner::require_volume_architectures(state, spec, &mut chosen);
+        assert_eq!(Vec::from_iter(chosen.into_iter().map(|(name, node)| (name, node.is_some()))), expected);
+    }
+}

@@ -86,7 +86,8 @@ fn propose_build_nodes(state: &State, services: &mut [v1::ValidatedService]) {
     let nodes: Vec<&v1::Node> = state.nodes().map(|(_, node)| node).collect();
     let id = |node: &v1::Node| NodeId::from_slice(&node.id).ok().map(|id| id.to_string());
     for validated in services {
-        let chosen = rcon_planner::build_nodes(&nodes, validated.spec.as_ref().and_then(|spec| spec.task.as_ref()));
+        let mut chosen = rcon_planner::build_nodes(&nodes, validated.spec.as_ref().and_then(|spec| spec.task.as_ref()));
+        validated.spec.iter().for_each(|spec| rcon_planner::require_volume_architectures(state, spec, &mut chosen));
         validated.build_nodes = chosen.into_iter().map(|(name, node)| (name.to_owned(), node.and_then(id).unwrap_or_default())).collect();
     }
 }

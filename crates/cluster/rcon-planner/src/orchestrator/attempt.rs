@@ -138,6 +138,7 @@ impl SlotPlanner<'_> {
             && match origin(newest).cause() {
                 TaskCause::New => true,
                 TaskCause::Drain => is_alone || context.rollout.keeps_drained_tasks,
+                TaskCause::Update if context.node_of(newest).is_some_and(|node| context.is_for_other_nodes(node)) => true,
                 TaskCause::Update => {
                     is_alone && self.tasks.iter().rfind(|(_, old)| old.assigned_ms != 0).is_some_and(|(_, old)| has_lost_node(old))
                 }

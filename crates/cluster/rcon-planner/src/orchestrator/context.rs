@@ -1,6 +1,6 @@
 //! What all decisions about one service read: its specification, the state and the time.
 
-use std::collections::BTreeSet;
+use std::{cell::OnceCell, collections::BTreeSet};
 
 use rcon_proto::{
     services::{DEFAULT_RESCHEDULE_AFTER_MS, SAFE_UPDATES_LEVEL, SERVICES_LEVEL},
@@ -44,13 +44,16 @@ pub(crate) struct Context<'a> {
     pub clock: Clock,
     /// Why the current specification waits for its dependencies, if it does.
     pub waiting_reason: Option<String>,
+    /// Whether any node has a platform of its image.
+    has_platform: OnceCell<bool>,
 }
 
 impl<'a> Context<'a> {
     pub fn new(state: &'a State, service: &'a v1::Service, clock: Clock, waiting_reason: Option<String>) -> Option<Self> {
         let id = ServiceId::from_slice(&service.id).ok()?;
         let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
-        Some(Self { state, id, service, spec: service.spec.as_ref()?, template, rollout: Rollout::of(service), clock, waiting_reason })
+        let (spec, rollout) = (service.spec.as_ref()?, Rollout::of(service));
+        Some(Self { state, id, service, spec, template, rollout, clock, waiting_reason, has_platform: OnceCell::new() })
     }
 
     /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
@@ -145,6 +148,12 @@ impl<'a> Context<'a> {
         let node = self.node_of(task).filter(|node| node.state() == NodeState::Down)?;
         let silent_since_ms = node.state_changed_ms.saturating_sub(SILENT_BEFORE_DOWN_MS);
         Some(self.clock.after_grace(silent_since_ms.saturating_add(self.spec.reschedule_after_ms.unwrap_or(DEFAULT_RESCHEDULE_AFTER_MS))))
+    }
+
+    /// Whether the image is only for the architectures of other nodes. One that no node can run is a mistake, which must stop no task.
+    pub fn is_for_other_nodes(&self, node: &v1::Node) -> bool {
+        let supports = |node: &v1::Node| spec::supports_platform(self.spec.task.as_ref(), node);
+        !supports(node) && *self.has_platform.get_or_init(|| self.state.nodes().any(|(_, other)| supports(other)))
     }
 
     /// Whether a global service belongs on a node, be it up or down.

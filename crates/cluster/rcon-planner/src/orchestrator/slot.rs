@@ -184,7 +184,7 @@ impl<'a> SlotPlanner<'a> {
             return true;
         }
         if context.spec.mode().is_global() {
-            return !context.belongs_on(node);
+            return !context.belongs_on(node) || (task.assigned_ms != 0 && context.is_for_other_nodes(node));
         }
         // A node that satisfies only the task's own constraints loses it to the rolling update instead.
         let is_excluded = !constraint::satisfied(context.spec.task.as_ref(), node)

@@ -139,8 +139,18 @@ impl Remedies<'_> {
                 }
                 Filter::Constraints if labels.is_none() => flags.push(constraint::removal_flags(task, node)),
                 Filter::Platform => {
+                    let exclusion = format!("node.platform.arch!={}", crate::platform::architecture(node).unwrap_or_default());
+                    let other = if self.template.mode().is_global() {
+                        format!(
+                            "leave such nodes out with `rconctl service update --constraint-add {} {service}`",
+                            constraint::quoted(&exclusion)
+                        )
+                    } else {
+                        format!("add a node of the image's platform {ADD_NODE}")
+                    };
                     return format!(
-                        "add a node of the image's platform {ADD_NODE}, or choose an image for node {host} with `rconctl service update --image IMAGE {service}`"
+                        "{other}, or choose an image for node {host} with `rconctl service update --image IMAGE {service}`, or deploy again \
+                         if its stack builds the image"
                     );
                 }
                 Filter::Resources => flags.extend(self.reservation_flags(candidate)),
