@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use rcon_proto::v1;
 use rcon_state::State;
 
-use crate::{constraint, spec::supports_platform};
-
 /// The operating system of every node.
 pub(crate) const OS: &str = "linux";
 
@@ -41,19 +39,6 @@ pub(crate) fn supports(platforms: &[String], architecture: &str) -> bool {
 #[must_use]
 pub fn architectures(state: &State) -> BTreeSet<&str> {
     state.nodes().filter_map(|(_, node)| architecture(node)).collect()
-}
-
-/// Warns if a new image takes a service off the nodes of an architecture.
-#[must_use]
-pub fn platform_warning(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Option<String> {
-    let (old, new) = (before?.task.as_ref(), spec.task.as_ref());
-    let platforms = &new?.placement.as_ref()?.platforms;
-    let is_dropped = |node: &&v1::Node| !supports_platform(new, node) && supports_platform(old, node) && constraint::satisfied(new, node);
-    let dropped: BTreeSet<&str> = state.nodes().map(|(_, node)| node).filter(is_dropped).filter_map(architecture).collect();
-    (!dropped.is_empty()).then(|| {
-        let (dropped, platforms) = (Vec::from_iter(dropped).join(" and "), platforms.join(", "));
-        format!("service `{}` no longer runs on {dropped} nodes, because its image is only for {}", spec.name, platforms.escape_debug())
-    })
 }
 
 pub(crate) fn architecture(node: &v1::Node) -> Option<&str> {

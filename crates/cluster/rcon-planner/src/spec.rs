@@ -1,5 +1,7 @@
 //! What a specification means for planning: its update settings with their defaults, what its tasks cannot share, and which tasks run it.
 
+use std::collections::BTreeSet;
+
 pub(crate) use rcon_proto::services::{host_ports, ports_conflict};
 use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_UPDATE_DEADLINE_MS},
@@ -69,4 +71,17 @@ pub(crate) fn update_state(service: &v1::Service) -> UpdateState {
 pub(crate) fn supports_platform(task: Option<&v1::TaskSpec>, node: &v1::Node) -> bool {
     let architecture = node.description.as_ref().map_or("", |description| &description.architecture);
     task.and_then(|task| task.placement.as_ref()).is_none_or(|placement| platform::supports(&placement.platforms, architecture))
+}
+
+/// Warns if a new image takes a service off the nodes of an architecture.
+#[must_use]
+pub fn platform_warning(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Option<String> {
+    let (old, new) = (before?.task.as_ref(), spec.task.as_ref());
+    let platforms = &new?.placement.as_ref()?.platforms;
+    let is_dropped = |node: &&v1::Node| !supports_platform(new, node) && supports_platform(old, node) && constraint::satisfied(new, node);
+    let dropped: BTreeSet<&str> = state.nodes().map(|(_, node)| node).filter(is_dropped).filter_map(platform::architecture).collect();
+    (!dropped.is_empty()).then(|| {
+        let (dropped, platforms) = (Vec::from_iter(dropped).join(" and "), platforms.join(", "));
+        format!("service `{}` no longer runs on {dropped} nodes, because its image is only for {}", spec.name, platforms.escape_debug())
+    })
 }
