@@ -3,9 +3,11 @@
 mod receiver;
 mod standby;
 
+use std::time::{Duration, Instant};
+
 use anyhow::ensure;
 use rcon_lab::{DataDisk, HostOptions};
-use rcon_tests::{Cluster, Docker, IMAGE, eventually, machine_can};
+use rcon_tests::{Cluster, Docker, IMAGE, eventually, eventually_within, machine_can};
 use serde_json::json;
 
 use self::receiver::{Receiver, TOKEN};
@@ -113,6 +115,26 @@ fn the_loss_of_a_host_is_one_alert_also_across_a_change_of_leader() {
     cluster.lab.on("h1").unwrap();
     let back = receiver.request(3).json();
     assert!(back["title"] == "Resolved: Node h1 is down" && back["resolved"][0]["id"] == lost["firing"][0]["id"], "{back}");
+}
+
+#[test]
+fn a_manager_that_restarts_more_often_than_the_delay_still_sends_alerts() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager_with(Cluster::own_disks(1))) else { return };
+    let (h1, receiver) = (cluster.rconctl("h1"), Receiver::start(&cluster, 1));
+    h1.line(&format!("swarm update --alert-url {} --alert-after 6s", receiver.url)).unwrap();
+    h1.line(&format!("service create -d --name nowhere --constraint node.hostname==none --no-resolve-image {IMAGE} true")).unwrap();
+    let mut started = Instant::now();
+    eventually_within(Duration::from_secs(90), "an alert arrives", || {
+        if started.elapsed() > Duration::from_secs(2) {
+            cluster.lab.kill("h1", None).unwrap();
+            cluster.lab.start("h1").unwrap();
+            eventually("h1 leads", || h1.line("service ls"));
+            started = Instant::now();
+        }
+        ensure!(receiver.count() > 0);
+        Ok(())
+    });
+    assert_eq!(receiver.request(0).json()["title"], "Service nowhere runs 0 of 1 tasks");
 }
 
 #[test]

@@ -65,6 +65,11 @@ impl Receiver {
         self.state.locked().0 = status;
     }
 
+    /// The number of accepted requests.
+    pub fn count(&self) -> usize {
+        self.state.locked().1.len()
+    }
+
     /// Waits for the request with this index among the accepted ones.
     #[track_caller]
     pub fn request(&self, index: usize) -> Request {

@@ -26,6 +26,8 @@ pub const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_s
 pub const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// The problems in each list of a message, and the reported ones whose titles are stored.
 pub const LISTED: usize = 100;
+/// The timers that are stored of new problems, and again of those that are gone.
+pub const STORED_TIMERS: usize = 100;
 /// Where a title is cut.
 pub const TITLE_BYTES: usize = 200;
 /// Where a detail, a remedy or an error is cut.

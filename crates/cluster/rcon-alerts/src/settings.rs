@@ -20,6 +20,7 @@ pub fn update(old: &v1::Alerting, asked: &v1::UpdateAlertsRequest) -> Result<v1:
     if let Some(url) = asked.alert_url.as_ref().filter(|url| **url != old.alert_url) {
         new.set_format(if url.is_empty() { AlertFormat::Json } else { format_of(&parse("alert", url)?) });
         (new.alert_url, new.alert_error, new.reported) = (url.clone(), String::new(), Vec::new());
+        new.timers.clear();
     }
     if let Some(url) = asked.heartbeat_url.as_ref().filter(|url| **url != old.heartbeat_url) {
         if !url.is_empty() {

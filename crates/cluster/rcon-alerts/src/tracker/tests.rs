@@ -18,14 +18,21 @@ impl Leader {
     fn run(&mut self, seconds: u64, problems: &[Problem]) -> Vec<String> {
         let check = |_| {
             self.now += Duration::from_secs(10);
-            let (notification, reported) = self.tracker.observe(problems, &self.reported, Duration::from_secs(60), self.now)?;
+            let (notification, reported) = self.tracker.observe(problems, &self.reported, DELAY, self.now)?;
             self.reported = reported;
             Some(notification.title())
         };
         (0..seconds / 10).filter_map(check).collect()
     }
+
+    /// As `run`, by a new leader.
+    fn take_over(&mut self, seconds: u64, problems: &[Problem]) -> Vec<String> {
+        self.tracker = Tracker::resume(&self.tracker.timers(), self.now + Duration::from_secs(10));
+        self.run(seconds, problems)
+    }
 }
 
+const DELAY: Duration = Duration::from_secs(60);
 const NONE: [&str; 0] = [];
 
 fn problem(title: &str, severity: Severity) -> Problem {
@@ -84,4 +91,35 @@ fn thousands_of_problems_are_one_alert_and_a_small_record() {
     let mut leader = Leader::default();
     assert_eq!([leader.run(30, &problems[..1]), leader.run(140, &problems)].concat(), ["0, and 4999 more"]);
     assert_eq!(leader.reported.iter().filter(|entry| !entry.title.is_empty()).count(), limits::LISTED);
+    assert_eq!(leader.run(10, &[]), NONE);
+    assert_eq!(leader.tracker.timers().len(), limits::STORED_TIMERS);
+}
+
+#[test]
+fn leaders_that_each_last_less_than_the_delay_report_and_resolve_a_problem() {
+    let (mut leader, error) = (Leader::default(), [problem("a", Severity::Error)]);
+    let mut terms = |count: usize, problems: &[Problem]| (0..count).flat_map(|_| leader.take_over(20, problems)).collect::<Vec<_>>();
+    assert_eq!([terms(2, &error), terms(2, &[]), terms(3, &error)].concat(), NONE);
+    assert_eq!(terms(1, &error), ["a"]);
+    assert_eq!([terms(9, &error), terms(3, &[])].concat(), NONE);
+    assert_eq!(terms(1, &[]), ["Resolved: a"]);
+}
+
+#[test]
+fn timers_change_only_with_the_problems_and_survive_a_clock_that_was_ahead() {
+    let (mut leader, error) = (Leader { now: DELAY * 1000, ..Default::default() }, [problem("a", Severity::Error)]);
+    leader.run(10, &error);
+    let timers = leader.tracker.timers();
+    leader.run(30, &error);
+    assert_eq!(leader.tracker.timers(), timers);
+    leader.now = Duration::ZERO;
+    assert_eq!(leader.take_over(70, &error), ["a"]);
+}
+
+#[test]
+fn the_first_check_after_an_outage_resolves_nothing() {
+    let (mut leader, error) = (Leader::default(), [problem("a", Severity::Error)]);
+    assert_eq!([leader.run(600, &error), leader.take_over(10, &[])].concat(), ["a"]);
+    leader.now += DELAY * 10;
+    assert_eq!([leader.take_over(10, &[]), leader.run(600, &error)].concat(), NONE);
 }

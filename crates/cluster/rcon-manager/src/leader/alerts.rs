@@ -1,6 +1,6 @@
 //! Posts alerts and calls the heartbeat URL. Each has a task of its own, so a slow receiver delays nothing else.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rcon_alerts::{Tracker, limits, settings};
 use rcon_proto::v1;
@@ -39,8 +39,11 @@ async fn for_each_url<F: Future<Output = ()>>(shared: &Shared, field: fn(&v1::Al
 }
 
 async fn alert(shared: &Arc<Shared>, url: String) {
-    let (start, mut tracker, mut backoff) = (Instant::now(), Tracker::default(), limits::RETRY);
-    let mut retry_at = start;
+    // The wall clock is read once, so that setting it does not move this leader's timers.
+    let (start, start_time) = (Instant::now(), Duration::from_millis(rcon_clock::now_ms()));
+    let (mut retry_at, mut backoff) = (start, limits::RETRY);
+    // Resumed after the first successful check, when the state has all writes of the previous leader.
+    let mut tracker: Option<Tracker> = None;
     // What was delivered but is not stored yet. A leader whose disk is full must not repeat itself.
     let mut unstored: Option<Vec<v1::ReportedProblem>> = None;
     loop {
@@ -53,7 +56,9 @@ async fn alert(shared: &Arc<Shared>, url: String) {
         tracing::debug!(?took, "checked for problems");
         unstored.take_if(|delivered| *delivered == current.reported);
         let (delay, reported) = (settings::delay(&current), unstored.as_ref().unwrap_or(&current.reported));
-        let due = found.ok().and_then(|found| tracker.observe(&found, reported, delay, start.elapsed()));
+        let time = start_time + start.elapsed();
+        let resume = || Tracker::resume(&current.timers, time);
+        let due = found.ok().and_then(|found| tracker.get_or_insert_with(resume).observe(&found, reported, delay, time));
         let mut error = String::new();
         if let Some((notification, delivered)) = due.filter(|_| Instant::now() >= retry_at) {
             match post(shared, &current, &notification).await {
@@ -68,9 +73,14 @@ async fn alert(shared: &Arc<Shared>, url: String) {
                 }
             }
         }
-        if unstored.is_some() || !error.is_empty() {
+        let has_outcome = unstored.is_some() || !error.is_empty();
+        if let Some(timers) = tracker.as_ref().map(Tracker::timers).filter(|timers| has_outcome || *timers != current.timers) {
             record(shared, |now| {
-                if now.alert_url == url {
+                if now.alert_url != url {
+                    return;
+                }
+                now.timers.clone_from(&timers);
+                if has_outcome {
                     now.alert_error.clone_from(&error);
                     now.reported.clone_from(unstored.as_ref().unwrap_or(&current.reported));
                 }
