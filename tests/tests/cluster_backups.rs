@@ -103,7 +103,7 @@ fn five_backups_are_kept_failures_are_reported_and_a_new_leader_continues() {
     obstacles.iter().for_each(|path| fs::write(path, "not a directory").unwrap());
     on_h2("! rconctl swarm update --backup-key backup.key", "stored on 0 of 3 nodes");
     obstacles[..2].iter().for_each(|path| fs::remove_file(path).unwrap());
-    on_h2("rconctl swarm backup --now", "stored on 2 of 3 nodes: h3: could not store the backup");
+    on_h2("! rconctl swarm backup --now", "stored on 2 of 3 nodes: h3: could not store the backup");
     on_h2(metrics, "\nrcon_backup_failed 1\n");
     fs::remove_file(&obstacles[2]).unwrap();
     (0..5).for_each(|_| on_h2("rconctl swarm backup --now", "_requested.age"));

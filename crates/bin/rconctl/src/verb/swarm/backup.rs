@@ -42,7 +42,7 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.now {
-        return automatic_backups::show(agent, &automatic_backups::request(agent, None).await?).await;
+        return automatic_backups::now(agent).await;
     }
     if args.status {
         return automatic_backups::status(agent).await;

@@ -66,8 +66,20 @@ pub async fn wait(agent: &Agent) -> Result<v1::BackupStatus, Report> {
             false => sleep(POLL).await,
         }
     };
-    let failure = Failure::new(FailureKind::FailedPrecondition, why).during("could not back up the cluster");
-    Err(failure.hint("correct that, and run `rconctl swarm backup --now`").into())
+    Err(failed("could not back up the cluster", why))
+}
+
+fn failed(what: &str, why: String) -> Report {
+    Failure::new(FailureKind::FailedPrecondition, why).during(what).hint("correct that, and run `rconctl swarm backup --now`").into()
+}
+
+/// `swarm backup --now`. A script may go on to remove a host, so a missing copy is a failure.
+pub async fn now(agent: &Agent) -> Outcome {
+    let status = request(agent, None).await?;
+    if !status.error.is_empty() {
+        return Err(failed(&format!("backup {} lacks copies", status.name), status.error));
+    }
+    show(agent, &status).await
 }
 
 /// Prints the newest backup with its nodes, and warns of the last error.
