@@ -83,6 +83,27 @@ fn after_a_host_is_lost_its_standby_is_promoted_and_the_old_copy_is_kept_but_nev
 }
 
 #[test]
+fn removing_the_standby_of_a_lost_primary_warns_and_its_host_can_bring_it_back() {
+    let Some(cluster) = three_hosts() else { return };
+    let h1 = cluster.rconctl("h1");
+    replicate(&cluster, "", "1s");
+    h1.wait_until_replicated("data");
+    cluster.lab.off("h2").unwrap();
+    h1.wait_for_node("h2", "Down");
+    assert_refused(h1, "node update --availability drain --wait h2", "still has a replicated volume");
+    cluster.rconctl("h3").line("swarm leave").unwrap();
+    h1.wait_for_node("h3", "Down");
+    let warned = h1.finish(&["node", "rm", "h3", "h2"]).unwrap().stderr;
+    assert!(warned.contains("may be its last copy") && warned.contains("`rconctl volume promote data h3`"), "{warned}");
+    assert!(warned.contains("node `h2` has the only copy"), "{warned}");
+
+    cluster.join("h3", "worker");
+    eventually("h3 reports its snapshot", || h1.line("volume promote --dry-run data h3"));
+    shell(&cluster, "h1", "echo y | rconctl volume promote data h3").unwrap();
+    wait_for_db(h1, "h3", 3);
+}
+
+#[test]
 fn moves_and_a_drain_lose_nothing_of_any_volume_however_old_the_standby_is() {
     let Some(cluster) = three_hosts() else { return };
     let h1 = cluster.rconctl("h1");

@@ -31,7 +31,7 @@ pub use listing::recorded_copies;
 pub(crate) use mounts::{has_named_volumes, writes_local_volumes};
 pub use moves::{begin_move, end_move};
 pub use name_clashes::name_clashes;
-pub use needed::{only_copies, services_needing};
+pub use needed::{last_standbys, only_copies, services_needing};
 pub(crate) use needs::{Needs, NewClaims, Obstacle};
 pub(crate) use pins::migrate_pins;
 pub(crate) use resolver::Resolver;

@@ -125,15 +125,20 @@ pub(super) async fn remove(shared: &Shared, request: &v1::RemoveNodeRequest) -> 
 fn lost_volumes(state: &State, node: NodeId, hostname: &str) -> Vec<String> {
     let copies = rcon_planner::volumes::only_copies(state, node);
     let warning = |v1::VolumeView { name, slots, .. }: &v1::VolumeView| {
-        if state.replication_of(name, node).is_some_and(|record| record.standby().is_some()) {
+        if state.replication_of(name, node).and_then(|record| state.node(record.standby()?)).is_some() {
             return format!("node `{hostname}` is the primary of volume `{name}`; use its standby with `rconctl volume promote {name}`");
         }
         let users = slots.first().map(|slot| format!(" of {slot}{}", if slots.len() > 1 { " and other slots" } else { "" }));
         let remedy = "join the host again, or restore a backup with `rconctl volume import` and `rconctl volume adopt`";
         format!("node `{hostname}` has the only copy of volume `{name}`{}; {remedy}", users.unwrap_or_default())
     };
-    let more = (copies.len() > NAMED_VOLUMES).then(|| format!("`rconctl volume ls --cluster` lists all {} such volumes", copies.len()));
-    copies.iter().take(NAMED_VOLUMES).map(warning).chain(more).collect()
+    let standbys = rcon_planner::volumes::last_standbys(state, node).map(|name| {
+        let remedy = format!("join the host again, and run `rconctl volume promote {name} {hostname}`");
+        format!("node `{hostname}` has the standby of volume `{name}`, which may be its last copy; to use it, {remedy}")
+    });
+    let all: Vec<String> = standbys.chain(copies.iter().map(warning)).collect();
+    let more = (all.len() > NAMED_VOLUMES).then(|| format!("`rconctl volume ls --cluster` lists all {} such volumes", all.len()));
+    all.into_iter().take(NAMED_VOLUMES).chain(more).collect()
 }
 
 /// The calling node leaves. A manager only by force; the last one takes the cluster with it, which needs no entry in a log that nobody will read.

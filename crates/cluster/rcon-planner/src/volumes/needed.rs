@@ -73,3 +73,13 @@ pub fn only_copies(state: &State, node: NodeId) -> Vec<v1::VolumeView> {
     let view = |(name, slots)| v1::VolumeView { name, slots, node: host.to_owned(), node_id: id_bytes(node), ..Default::default() };
     users.into_iter().map(view).collect()
 }
+
+/// The volumes whose standby is on a node, while no primary has an available copy.
+pub fn last_standbys(state: &State, node: NodeId) -> impl Iterator<Item = &String> {
+    state.replications().filter(move |record| record.standby() == Some(node)).flat_map(move |record| {
+        record.volumes.iter().filter(move |name| match record.primary() {
+            Some(primary) => state.volume_copy(name, primary).is_some_and(|copy| is_unavailable(state, copy)),
+            None => current_copies(state, name).all(|copy| is_unavailable(state, copy)),
+        })
+    })
+}

@@ -73,6 +73,12 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, timers: &mut Timer
     drained.extend(left.clone());
     let mut notes = Vec::new();
     if !left.is_empty() && draining_node(agent, node).await?.state() == v1::NodeState::Down {
+        if moving_volumes(agent, node, &[], timers).await? > 0 {
+            let failure = Failure::new(FailureKind::FailedPrecondition, "the node is down, so it cannot send its last writes");
+            let failure =
+                failure.hint("bring it back, or run `rconctl volume promote VOLUME`; `rconctl volume ls --cluster` lists its volumes");
+            return Err(failure.during(format!("node `{shown}` still has a replicated volume")).into());
+        }
         notes.push(format!("node `{shown}` is down, so it cannot confirm that its tasks have stopped"));
         return Ok(Progress { frame: Frame::default(), done: Some(notes) });
     }
