@@ -59,6 +59,21 @@ fn an_image_that_no_node_can_run_leaves_a_global_service_running() {
 }
 
 #[test]
+fn an_image_that_only_an_excluded_or_lost_node_can_run_leaves_a_global_service_running() {
+    for (spec, is_lost) in [(global().constraint("node.hostname!=h4"), false), (global(), true)] {
+        let mut cluster = Cluster::running(4, spec.clone());
+        cluster.log.describe_node(4, |node| node.architecture = "aarch64".into());
+        if is_lost {
+            cluster.disconnect(4);
+        }
+        cluster.run(60);
+        cluster.update(spec.image("v2").placement(|placement| placement.platforms = vec!["linux/arm64".into()]));
+        let events = cluster.run(30);
+        assert!(events.len() <= 1, "{events:?}");
+    }
+}
+
+#[test]
 fn start_first_uses_a_free_node_before_it_gives_up_its_order() {
     let spec = web(2).start_first().host_port(80);
     let mut cluster = Cluster::running(4, spec.clone());

@@ -11,6 +11,7 @@ use rcon_types::{ServiceId, TemplateId};
 
 use crate::{
     constraint,
+    scheduler::takes_tasks,
     spec::{self, Rollout},
     volumes,
 };
@@ -44,7 +45,7 @@ pub(crate) struct Context<'a> {
     pub clock: Clock,
     /// Why the current specification waits for its dependencies, if it does.
     pub waiting_reason: Option<String>,
-    /// Whether any node has a platform of its image.
+    /// Whether any node that could run it has a platform of its image.
     has_platform: OnceCell<bool>,
 }
 
@@ -150,10 +151,11 @@ impl<'a> Context<'a> {
         Some(self.clock.after_grace(silent_since_ms.saturating_add(self.spec.reschedule_after_ms.unwrap_or(DEFAULT_RESCHEDULE_AFTER_MS))))
     }
 
-    /// Whether the image is only for the architectures of other nodes. One that no node can run is a mistake, which must stop no task.
+    /// Whether the image is only for the architectures of other nodes. One that no eligible node can run must stop no task.
     pub fn is_for_other_nodes(&self, node: &v1::Node) -> bool {
         let supports = |node: &v1::Node| spec::supports_platform(self.spec.task.as_ref(), node);
-        !supports(node) && *self.has_platform.get_or_init(|| self.state.nodes().any(|(_, other)| supports(other)))
+        let can_run = |other: &v1::Node| supports(other) && takes_tasks(other) && self.belongs_on(other);
+        !supports(node) && *self.has_platform.get_or_init(|| self.state.nodes().any(|(_, other)| can_run(other)))
     }
 
     /// Whether a global service belongs on a node, be it up or down.
