@@ -74,13 +74,25 @@ impl Builders {
         }
         let targets: Vec<Target> = wanted.0.keys().filter_map(|architecture| self.native(architecture, wanted)).collect();
         if targets.is_empty() {
-            let message = format!("cannot build image `{image}`: none of the nodes that may run it is ready");
+            let message = format!("cannot build image `{image}`: no node is ready of an architecture that a service or its volume needs");
             return Err(Failure::new(FailureKind::Unavailable, message).hint("deploy again when `rconctl node ls` shows one as ready"));
         }
         let warning = |name: &String| {
             format!("image {image} is not built for {name}, as no such node is ready; to run it there, deploy again when one is")
         };
         Ok((targets, wanted.0.keys().filter(|name| self.native(name, wanted).is_none()).map(warning).collect()))
+    }
+
+    /// What the services of one image need together. Fails if any of them would get no image that it can run.
+    pub fn merge<'a>(&self, platform: &str, services: impl Iterator<Item = &'a Proposal<'a>> + Clone) -> Result<Wanted, Failure> {
+        let mut all = Wanted::default();
+        services.clone().flat_map(|(_, nodes)| *nodes).for_each(|(architecture, node)| all.add(architecture, node));
+        for (image, nodes) in services {
+            let mut own = all.0.clone();
+            own.retain(|architecture, _| nodes.contains_key(architecture));
+            self.targets(image, platform, &Wanted(own))?;
+        }
+        Ok(all)
     }
 
     fn native(&self, architecture: &str, wanted: &Wanted) -> Option<Target> {
@@ -115,6 +127,15 @@ mod tests {
         assert_eq!(plan(None, "linux/aarch64", &both), Some(("pi".into(), 0)));
         assert_eq!(plan(Some("big"), "linux/arm64", &both), Some(("big".into(), 0)));
         assert_eq!(plan(None, "linux/riscv64", &both), Some(("manager".into(), 0)));
+    }
+
+    #[test]
+    fn a_service_that_would_get_no_image_fails_the_build_also_if_it_shares_the_image() {
+        let builders = Builders { named: None, own: "amd64".to_owned() };
+        let [web, stranded, other] =
+            [("amd64", "pc"), ("arm64", ""), ("arm64", "pi")].map(|(name, node)| BTreeMap::from([(name.to_owned(), node.to_owned())]));
+        assert!(builders.merge("", [("app", &web), ("app", &stranded)].iter()).is_err());
+        assert!(builders.merge("", [("app", &web), ("app", &stranded), ("app", &other)].iter()).is_ok());
     }
 
     #[test]

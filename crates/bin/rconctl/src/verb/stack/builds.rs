@@ -9,7 +9,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
 use super::{
-    builders::{Builders, Proposal, Target, Wanted},
+    builders::{Builders, Proposal, Target},
     files::ThisMachine,
 };
 use crate::{
@@ -163,8 +163,7 @@ impl Builds {
         let mut later: Vec<(BTreeSet<String>, Vec<Target>)> = Vec::new();
         for job in self.0.iter().rev() {
             let users = services.iter().filter(|(image, _)| job.makes(image));
-            let mut wanted = Wanted::default();
-            users.flat_map(|(_, nodes)| *nodes).for_each(|(architecture, node)| wanted.add(architecture, node));
+            let mut wanted = builders.merge(&job.head.platform, users)?;
             let derived = later.iter().filter(|(needed, _)| needed.iter().any(|image| job.makes(image)));
             for target in derived.flat_map(|(_, targets)| targets) {
                 wanted.add(&target.architecture, target.node.as_deref().unwrap_or_default());
