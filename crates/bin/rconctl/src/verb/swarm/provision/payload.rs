@@ -2,15 +2,19 @@
 
 use std::{
     fs::{self, File},
-    io,
+    io::{self, BufRead, Read},
     path::{Path, PathBuf},
     process::Command,
 };
 
 use rcon_provision::{Format, Package, ReleaseFile, Version};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, text::decode_lossy};
+use sha2::{Digest, Sha256};
 
-use super::{limits, release::Release};
+use super::{
+    limits,
+    release::{CHECKSUMS, Release},
+};
 use crate::os::Os;
 
 const PROGRAMS: [&str; 3] = ["rcond", "rconctl", "rcon-shim"];
@@ -72,7 +76,12 @@ impl Payload {
                 found.push(Self::choose(Some(&entry.path()), scratch)?);
             }
         }
-        if found.is_empty() { Err(unusable(directory, "it has no package of rcon").hint(NAMES_HINT)) } else { Ok(newest(found)) }
+        if found.is_empty() {
+            return Err(unusable(directory, "it has no package of rcon").hint(NAMES_HINT));
+        }
+        let found = newest(found);
+        verify(&directory.join(CHECKSUMS), &found)?;
+        Ok(found)
     }
 
     /// The file of `--package`, or an archive that will be made in `directory`.
@@ -115,6 +124,33 @@ fn newest(mut payloads: Vec<Payload>) -> Vec<Payload> {
     let version = payloads.iter().map(|payload| payload.package.version.clone()).max_by(Version::compare);
     payloads.retain(|payload| Some(&payload.package.version) == version.as_ref());
     payloads
+}
+
+/// Compares packages with a list of checksums, if that exists.
+fn verify(list: &Path, payloads: &[Payload]) -> Result<(), Failure> {
+    let mut text = Vec::new();
+    match File::open(list).and_then(|file| file.take(limits::MAX_CHECKSUMS_BYTES).read_to_end(&mut text)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        read => read.map_err(|error| unusable(list, error))?,
+    };
+    let listed = ReleaseFile::list(&decode_lossy(&text));
+    for Payload { path, .. } in payloads {
+        let digest = sha256(path).map_err(|error| unusable(path, error))?;
+        if !listed.iter().any(|file| path.ends_with(&file.name) && file.sha256 == digest) {
+            let hint = format!("download both files again, or remove {CHECKSUMS} if it belongs to other files");
+            return Err(unusable(path, format!("the {CHECKSUMS} beside it does not list it with its checksum, {digest}")).hint(hint));
+        }
+    }
+    Ok(())
+}
+
+fn sha256(path: &Path) -> io::Result<String> {
+    let (mut file, mut digest) = (io::BufReader::new(File::open(path)?), Sha256::new());
+    while let length @ 1.. = file.fill_buf()?.len() {
+        digest.update(file.buffer());
+        file.consume(length);
+    }
+    Ok(hex::encode(digest.finalize()))
 }
 
 fn unusable(path: &Path, why: impl ToString) -> Failure {
@@ -195,7 +231,7 @@ mod tests {
     fn a_directory_offers_the_packages_of_its_newest_version() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path();
-        fs::write(directory.join("SHA256SUMS"), "").unwrap();
+        fs::write(directory.join("LICENSES.txt"), "").unwrap();
         assert!(Payload::find(Some(directory), directory).is_err());
         let newest = ["rcon-0.10-x86_64.tar.gz", "rcon_0.10_arm64.deb"].map(|name| directory.join(name));
         for path in newest.iter().chain([&directory.join("rcon_0.9_amd64.deb")]) {
@@ -204,5 +240,20 @@ mod tests {
         let mut found: Vec<PathBuf> = Payload::find(Some(directory), directory).unwrap().into_iter().map(|payload| payload.path).collect();
         found.sort();
         assert_eq!(found, newest);
+    }
+
+    #[test]
+    fn the_packages_of_a_directory_must_match_its_checksums() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
+        let is_usable_with = |name: &str, content: &str| {
+            fs::write(directory.join(name), content).unwrap();
+            Payload::find(Some(directory), directory).is_ok()
+        };
+        let digest = hex::encode(Sha256::digest("whole"));
+        assert!(is_usable_with("rcon_1_arm64.deb", "damaged"));
+        assert!(!is_usable_with(CHECKSUMS, &format!("\u{feff}{digest}  rcon_1_arm64.deb\r\n{digest}  rcon_1_amd64.deb\r\n")));
+        assert!(is_usable_with("rcon_1_arm64.deb", "whole"));
+        assert!(!is_usable_with("rcon-1-x86_64.tar.gz", "whole"));
     }
 }

@@ -4,14 +4,14 @@ use std::{fmt::Display, io, path::Path, process::Stdio, time::Duration};
 
 use rcon_compat::text::printable;
 use rcon_provision::ReleaseFile;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, text::decode_lossy};
 use sha2::{Digest, Sha256};
 use tokio::{io::AsyncReadExt, process::Command};
 
 use super::limits;
 use crate::output::warnings;
 
-const CHECKSUMS: &str = "SHA256SUMS";
+pub const CHECKSUMS: &str = "SHA256SUMS";
 
 /// A directory on a web server, with the files of `./dev release`.
 #[derive(Clone)]
@@ -43,7 +43,7 @@ impl Release {
         let mut text = Vec::new();
         let fetched = self.fetch(CHECKSUMS, limits::MAX_CHECKSUMS_BYTES, limits::CHECKSUMS, &mut text).await;
         fetched.map_err(|error| self.failure(CHECKSUMS, error))?;
-        let files = ReleaseFile::list(&String::from_utf8_lossy(&text));
+        let files = ReleaseFile::list(&decode_lossy(&text));
         if files.is_empty() { Err(self.failure(CHECKSUMS, "it lists no package of rcon")) } else { Ok(files) }
     }
 
