@@ -392,3 +392,44 @@ fn a_full_id_wins_over_a_tag_that_is_spelt_like_it() {
     store.import(&request(&id.to_string(), &[]), &mut &archive("two")[..]).unwrap();
     assert_eq!(store.resolve(&id.to_string()).unwrap().id, id);
 }
+
+fn saved(store: &ImageStore, name: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    store.save(&[name.to_owned()], &mut bytes).unwrap();
+    bytes
+}
+
+/// Imports `foreign` for another architecture, and joins it with `web`.
+fn index_with_foreign(store: &ImageStore, content: &str) -> Digest {
+    let foreign = ImportRequest { platform: Some("linux/riscv64".parse().unwrap()), ..request("foreign", &[]) };
+    store.import(&foreign, &mut &archive(content)[..]).unwrap();
+    store.create_index(&["web", "foreign"].map(|name| name.parse().unwrap())).unwrap()
+}
+
+#[test]
+fn an_archive_has_the_latest_index_of_a_build_also_if_that_lists_an_alias() {
+    if !is_root() {
+        return;
+    }
+    let [source, target, layout] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let (source, target, layout) = (open(source.path()), open(target.path()), layout.path());
+    source.import(&request("web", &[]), &mut &archive("1")[..]).unwrap();
+    let web = source.resolve("web").unwrap();
+
+    // The same image with another manifest makes the first an alias.
+    tar::Archive::new(&saved(&source, "web")[..]).unpack(layout).unwrap();
+    let blob = |digest: Digest| layout.join("blobs/sha256").join(digest.hex());
+    let manifest = fs::read_to_string(blob(web.manifest)).unwrap() + " ";
+    let (digest, listing) = (Digest::of(manifest.as_bytes()), fs::read_to_string(layout.join("index.json")).unwrap());
+    fs::write(blob(digest), manifest).unwrap();
+    fs::write(layout.join("index.json"), listing.replace(&web.manifest.hex(), &digest.hex())).unwrap();
+    let mut edited = tar::Builder::new(Vec::new());
+    edited.append_dir_all(".", layout).unwrap();
+    source.load(&mut &edited.into_inner().unwrap()[..], &web.platform).unwrap();
+    assert_eq!(source.resolve("web").unwrap().aliases, [web.manifest]);
+
+    let [_, latest] = ["2", "3"].map(|content| index_with_foreign(&source, content));
+    target.load(&mut &saved(&source, "web")[..], &web.platform).unwrap();
+    assert_eq!(target.resolve("web").unwrap().indexes, [latest]);
+    assert!(target.has_all_of(&format!("web@{latest}").parse().unwrap()));
+}

@@ -68,6 +68,8 @@ struct Loading<'store> {
     layers: BTreeMap<Digest, Descriptor>,
     /// The documents that [`BUILT_INDEXES`] names.
     built_indexes: Vec<Vec<u8>>,
+    /// The manifest under which they list each image.
+    aliases: BTreeMap<ImageId, Digest>,
 }
 
 impl ImageStore {
@@ -89,6 +91,7 @@ impl ImageStore {
             found: BTreeMap::new(),
             layers: BTreeMap::new(),
             built_indexes: Vec::new(),
+            aliases: BTreeMap::new(),
         };
         loading.take_all()?;
         // All layers first: an image whose neighbour is bad is not taken either.
@@ -99,7 +102,8 @@ impl ImageStore {
         let mut loaded = Vec::new();
         for (id, (manifest, references)) in loading.found {
             let references: Vec<_> = references.into_iter().collect();
-            self.publish(&loading.pins, &manifest, Names { references: references.clone(), ..Names::default() })?;
+            let alias = loading.aliases.remove(&id).filter(|alias| *alias != manifest);
+            self.publish(&loading.pins, &manifest, Names { references: references.clone(), alias, ..Names::default() })?;
             loaded.push(Loaded { id, references });
         }
         loading.built_indexes.iter().try_for_each(|document| self.add_index(document).map(drop))?;
@@ -160,7 +164,14 @@ impl Loading<'_> {
         for digest in limited(&digests)? {
             self.built_indexes.extend(self.archive.document(&blob_path(digest))?.filter(|document| document.len() <= BUILT_INDEX_BYTES));
         }
-        Ok(self.built_indexes.iter().flat_map(|document| built_images(document)).map(|(manifest, _)| manifest).collect())
+        let manifests: Vec<Digest> =
+            self.built_indexes.iter().flat_map(|document| built_images(document)).map(|(manifest, _)| manifest).collect();
+        for listed in &manifests {
+            let Some(document) = self.archive.document(&blob_path(listed))? else { continue };
+            let manifest = self.store.put(&self.pins, &document)?;
+            self.aliases.insert(parse_digest(read_manifest(&self.store.content, &manifest)?.config().digest())?, manifest);
+        }
+        Ok(manifests.into_iter().collect())
     }
 
     /// An image of an OCI layout. An index in the index is an image for several machines.

@@ -14,7 +14,7 @@ use crate::{
     error::ImageError,
     image::Image,
     reference::{ImageName, Reference, has_no_tag},
-    store::{ImageStore, find},
+    store::{ImageStore, find, multi_platform::built_images},
 };
 
 /// The containerd project's annotation for a whole name; the image specification's has the tag alone.
@@ -37,7 +37,7 @@ impl ImageStore {
     /// When there is no such image, or the archive cannot be written.
     pub fn save(&self, images: &[String], output: &mut dyn Write) -> Result<(), ImageError> {
         let pins = self.pins();
-        let chosen = self.choose(images)?;
+        let (chosen, built) = self.choose(images)?;
         let mut archive = tar::Builder::new(output);
         let mut written = BTreeSet::new();
         let (mut index, mut manifests) = (Vec::new(), Vec::new());
@@ -64,14 +64,16 @@ impl ImageStore {
             }));
         }
         let mut index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": index});
-        let mut built = Vec::new();
-        for digest in chosen.values().flat_map(|(image, _)| &image.indexes).filter(|digest| written.insert(**digest)) {
-            let bytes = self.content.document(digest)?;
-            append(&mut archive, &blob_path(digest), bytes.len() as u64, &mut &bytes[..])?;
-            built.push(digest.to_string());
+        for digest in &built {
+            // It may list an image under an alias.
+            let listed = built_images(&self.content.document(digest)?).into_iter().map(|(manifest, _)| manifest);
+            for blob in listed.chain([*digest]).filter(|blob| self.content.contains(blob) && written.insert(*blob)) {
+                let bytes = self.content.document(&blob)?;
+                append(&mut archive, &blob_path(&blob), bytes.len() as u64, &mut &bytes[..])?;
+            }
         }
         if !built.is_empty() {
-            index["annotations"] = json!({BUILT_INDEXES: built.join(",")});
+            index["annotations"] = json!({BUILT_INDEXES: Vec::from_iter(built.iter().map(ToString::to_string)).join(",")});
         }
         let documents =
             [("index.json", index), ("manifest.json", Value::Array(manifests)), ("oci-layout", json!({"imageLayoutVersion": "1.0.0"}))];
@@ -82,8 +84,8 @@ impl ImageStore {
         archive.finish().map_err(ImageError::Output)
     }
 
-    /// The images that are meant, by id.
-    fn choose(&self, texts: &[String]) -> Result<BTreeMap<Digest, Chosen>, ImageError> {
+    /// The images that are meant, by id, and the indexes of their builds, the latest last.
+    fn choose(&self, texts: &[String]) -> Result<(BTreeMap<Digest, Chosen>, Vec<Digest>), ImageError> {
         let images = self.images();
         let mut chosen: BTreeMap<Digest, Chosen> = BTreeMap::new();
         for text in texts {
@@ -107,7 +109,11 @@ impl ImageStore {
         for image in images.values().filter(|image| image.indexes.iter().any(|index| indexes.contains(index))) {
             chosen.entry(image.id).or_insert_with(|| (image.clone(), BTreeSet::new()));
         }
-        Ok(chosen)
+        let successors =
+            |index: &Digest| chosen.values().filter_map(|(image, _)| image.indexes.iter().rev().position(|own| own == index)).max();
+        let mut built: Vec<Digest> = indexes.into_iter().filter(|index| successors(index).is_some()).collect();
+        built.sort_by_key(|index| std::cmp::Reverse(successors(index)));
+        Ok((chosen, built))
     }
 }
 
