@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use rcon_tests::{
-    Cluster, IMAGE, machine_can,
+    Cluster, IMAGE, eventually, machine_can,
     registry::{Layout, Registry, Security, Troublemaker},
 };
 
@@ -103,6 +103,20 @@ fn an_unpinned_service_is_limited_to_the_platform_of_its_import_before_another_a
     assert_eq!(native.as_array().map(Vec::len), Some(1));
     assert_eq!([platforms("unpinned"), platforms("api")], [native.clone(), native]);
     assert_eq!(platforms("emulated").as_array().map_or(0, Vec::len), 0);
+}
+
+#[test]
+fn an_unpinned_service_is_limited_to_the_platform_of_an_import_that_only_a_worker_has() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(2)) else { return };
+    cluster.import_image("h2");
+    let (h1, mut names) = (cluster.rconctl("h1"), (1..).map(|number| format!("web{number}")));
+    eventually("h1 knows h2", || {
+        let name = names.next().unwrap();
+        h1.line(&format!("service create -d --replicas 0 --name {name} --no-resolve-image {IMAGE}"))?;
+        let service = h1.object(&["service", "inspect", &name])?;
+        anyhow::ensure!(service["Spec"]["TaskTemplate"]["Placement"]["Platforms"][0]["OS"] == "linux", "{service}");
+        Ok(())
+    });
 }
 
 #[test]

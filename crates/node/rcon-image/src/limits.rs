@@ -101,6 +101,8 @@ pub const CACHED_DOCUMENTS: usize = 2048;
 pub const CACHED_DOCUMENT_BYTES: usize = 16 << 20;
 /// How long the other nodes are searched for a name that is being resolved.
 pub const RESOLVE_PEERS: Duration = Duration::from_secs(15);
+/// The same where only the platform is wanted, and the user has asked for no lookup.
+pub const RESOLVE_BUILD: Duration = Duration::from_secs(1);
 /// How long another node may take to send a manifest, an index or a configuration.
 pub const PEER_DOCUMENT: Duration = Duration::from_secs(10);
 /// How long a registry is asked alone for a pinned image, before all nodes are searched too.

@@ -11,7 +11,7 @@ use crate::{
     digest::Digest,
     documents::{parse, parse_digest},
     error::ImageError,
-    limits::{RESOLVE_PEERS, RESOLVE_PLATFORMS, RESOLVE_REGISTRY},
+    limits::{RESOLVE_BUILD, RESOLVE_PEERS, RESOLVE_PLATFORMS, RESOLVE_REGISTRY},
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
     repository::DEFAULT_HOST,
@@ -93,6 +93,22 @@ impl Transfers {
                 Some(image) => Resolved { registry_error, lookup, ..inner.resolve_in_cluster(name, &image).await },
                 None => Resolved { digest: None, platforms: Vec::new(), registry_error, lookup, is_local_build: false },
             }
+        })
+    }
+
+    /// The platform of an image that was built or imported here or on a likely peer. It asks no registry, and gives up soon.
+    pub fn platform_of_build<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Option<Platform>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            if let Ok(own) = inner.store.resolve(image) {
+                return own.digests.is_empty().then(|| own.platform.clone());
+            }
+            let on_peers = async {
+                let found =
+                    inner.peers.get()?.image(&image.parse().ok()?, None, Reach::Few).await.filter(|found| found.digests.is_empty())?;
+                inner.platforms_of(&inner.cluster_document(found.manifest).await?, None).await?.pop()
+            };
+            timeout(RESOLVE_BUILD, on_peers).await.ok()?
         })
     }
 

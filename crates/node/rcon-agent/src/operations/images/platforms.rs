@@ -35,9 +35,8 @@ impl Images {
     pub async fn find_platforms(&self, asked: v1::FindPlatformsRequest) -> Result<Vec<String>, Failure> {
         if let [only] = &asked.architectures[..] {
             // This keeps a build off the nodes of another architecture that join later. A foreign one is left to an emulator.
-            let image = self.engine.images().resolve(&asked.image).ok();
-            let native = image.filter(|image| image.digests.is_empty() && image.platform.architecture() == only);
-            return Ok(native.iter().map(|image| image.platform.to_string()).collect());
+            let native = self.transfers.platform_of_build(&asked.image).await.filter(|platform| platform.architecture() == only);
+            return Ok(native.iter().map(ToString::to_string).collect());
         }
         if let Some(image) = self.by_id(&asked.image) {
             return Ok(vec![image.platform.to_string()]);

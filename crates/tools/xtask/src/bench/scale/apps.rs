@@ -148,7 +148,7 @@ fn failover(cluster: &mut Cluster, window: Duration) -> anyhow::Result<Option<Fi
         // A write whose answer was lost may have been accepted.
         attempts += 1;
         let name = format!("--name=late{attempts}");
-        let words = ["service", "create", "-d", "--no-resolve-image", "--replicas=0", "--network=app0", &name, "simulated"];
+        let words = ["service", "create", "-d", "--no-resolve-image", "--replicas=0", "--network=app0", &name, IMAGE];
         cluster.site.run(survivor, &words).map(|_| true)
     })?;
     let seconds = seconds_until("all nodes have a session and the change", begin, || {

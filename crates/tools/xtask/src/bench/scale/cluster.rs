@@ -12,7 +12,7 @@ use crate::bench::attach::Agents;
 use crate::bench::memory::kibibytes;
 use crate::bench::node_scale::cpu_seconds;
 use crate::bench::services::seconds_until;
-use crate::bench::site::{Another, Site};
+use crate::bench::site::{Another, IMAGE, Site};
 
 /// The address that the first node advertises. Nobody answers there, and the lab's fabric ends what is sent there.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 98, 0, 1);
@@ -50,6 +50,8 @@ impl Cluster {
         let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
         setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
         let site = Site::managers_and(3, &[&[Another::Bare], workers].concat())?;
+        // Or they would ask the simulated nodes for it, which do not answer.
+        MANAGERS.iter().try_for_each(|host| site.import_image(host))?;
         let mut agents = Agents::spawn(&site, FIRST_ADDRESS, 0, &[])?;
         agents.ask("no-relays")?;
         Ok(Self { agents, site, nodes: 0, tasks: 0, real_nodes: MANAGERS.len() + workers.len() })
@@ -78,7 +80,7 @@ impl Cluster {
     /// The same without waiting.
     pub fn submit_service(&self, name: &str, flags: &[&str]) -> anyhow::Result<()> {
         let words = ["service", "create", "-d", "--no-resolve-image", "--restart-delay", "0", "--constraint", "node.role==worker"];
-        self.site.run("h1", &[&words[..], &["--name", name], flags, &["simulated"]].concat()).map(drop)
+        self.site.run("h1", &[&words[..], &["--name", name], flags, &[IMAGE]].concat()).map(drop)
     }
 
     /// Waits until exactly [`Cluster::tasks`] run, and gives the seconds since `begin`.

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::seconds_until;
 use crate::bench::attach::Agents;
-use crate::bench::site::{Another, Site};
+use crate::bench::site::{Another, IMAGE, Site};
 use crate::bench::{Effort, Row};
 
 /// The address that the first node advertises. Nobody calls these nodes, and the lab's fabric ends what is sent there.
@@ -16,6 +16,7 @@ const TASKS_PER_NODE: usize = 10;
 /// Three managers, and the simulated nodes on a fourth host.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let site = Site::managers_and(3, &[Another::Bare])?;
+    site.import_image("h1")?;
     let (nodes, begin) = (effort.of(1000, 30), Instant::now());
     let mut agents = Agents::spawn(&site, FIRST_ADDRESS, nodes, &[])?;
     let ready = || site.run("h1", &["node", "ls", "--format", "{{.Status}}"]).map(|states| states.matches("Ready").count());
@@ -28,7 +29,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     for _ in 0..effort.of(3, 1) {
         let begin = Instant::now();
         let flags = ["--name", "many", "--replicas", &replicas, "--constraint", "node.role==worker"];
-        site.run("h1", &[&["service", "create", "-d", "--no-resolve-image"], &flags[..], &["simulated"]].concat())?;
+        site.run("h1", &[&["service", "create", "-d", "--no-resolve-image"], &flags[..], &[IMAGE]].concat())?;
         runs.push(seconds_until("all replicas run", begin, || Ok(counts()? == format!("{replicas}/{replicas}")))?);
         site.run("h1", &["service", "rm", "many"])?;
         let left = || site.run("h1", &["node", "ps", "-q", "agent0", &format!("agent{}", nodes - 1)]);
