@@ -91,12 +91,12 @@ fn removing_the_standby_of_a_lost_primary_warns_and_its_host_can_bring_it_back()
     cluster.lab.off("h2").unwrap();
     h1.wait_for_node("h2", "Down");
     assert_refused(h1, "node update --availability drain --wait h2", "still has a replicated volume");
-    cluster.rconctl("h3").line("swarm leave").unwrap();
-    h1.wait_for_node("h3", "Down");
-    let warned = h1.finish(&["node", "rm", "h3", "h2"]).unwrap().stderr;
+    let warned = h1.finish(&["node", "rm", "--force", "h3", "h2"]).unwrap().stderr;
     assert!(warned.contains("may be its last copy") && warned.contains("`rconctl volume promote data h3`"), "{warned}");
     assert!(warned.contains("node `h2` has the only copy"), "{warned}");
 
+    let left = cluster.rconctl("h3").finish(&["swarm", "leave"]).unwrap();
+    assert!(left.status.success() && left.stderr.contains("the standby of volume `data` stays on this host"), "{left:?}");
     cluster.join("h3", "worker");
     eventually("h3 reports its snapshot", || h1.line("volume promote --dry-run data h3"));
     shell(&cluster, "h1", "echo y | rconctl volume promote data h3").unwrap();

@@ -88,6 +88,11 @@ impl Volumes {
                 warnings.push(format!("volume `{name}` {owners}; it stays on this host, where `rconctl volume export {name}` saves it"));
             }
         }
+        let standbys = self.engine.replicas().into_values().filter(|image| image.volumes.is_empty() && !image.emptied);
+        warnings.extend(standbys.filter_map(|mut image| image.snapshots.pop()).flat_map(|newest| newest.volumes).map(|name| {
+            let remedy = format!("join again and run `rconctl volume promote {name} {}`", self.hostname);
+            format!("the standby of volume `{name}` stays on this host; if its primary is lost, {remedy}")
+        }));
         bounded(warnings)
     }
 
