@@ -26,4 +26,6 @@ fn a_drain_waits_until_replacements_run_and_names_those_that_cannot() {
     assert_eq!((web.node.as_str(), web.status.state()), ("h1", TaskState::Running));
     let warning = "db.1 is not running: no suitable node (volume `db-1` is on node h2";
     assert!(drained.status.success() && drained.stderr.contains(warning), "{}", drained.stderr);
+    let repeated = h1.finish(&["node", "update", "--availability", "drain", "--wait", "h2"]).unwrap();
+    assert!(repeated.stderr.contains(warning), "{repeated:?}");
 }

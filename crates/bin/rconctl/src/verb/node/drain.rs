@@ -27,8 +27,20 @@ const STANDBY_PATIENCE: Duration = Duration::from_secs(90);
 /// The names of slots, each with the name of its service.
 pub type Slots = BTreeMap<String, String>;
 
-/// The slots that have an unfinished task on a node.
+/// The slots that a drain of a node concerns. One with a volume there may be between two tasks, or wait since an earlier drain.
 pub async fn slots(agent: &Agent, node: &str) -> Result<Slots, Report> {
+    let (mut slots, id) = (running_slots(agent, node).await?, inspect(agent, node).await?.id);
+    let bound = standby::recorded(agent).await?.into_iter().filter(|row| row.node_id == id && !row.is_standby).flat_map(|row| row.slots);
+    slots.extend(bound.filter_map(|slot| Some((slot.clone(), slot.rsplit_once('.')?.0.to_owned()))));
+    Ok(slots)
+}
+
+async fn inspect(agent: &Agent, node: &str) -> Result<v1::Node, Report> {
+    Ok(answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default())
+}
+
+/// The slots that have an unfinished task on a node.
+async fn running_slots(agent: &Agent, node: &str) -> Result<Slots, Report> {
     let tasks = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
     let active = tasks.into_iter().filter(|view| view.task.as_ref().is_some_and(v1::Task::is_active));
     Ok(active.map(|view| (view.name, view.service_name)).collect())
@@ -69,7 +81,7 @@ struct Progress {
 }
 
 async fn look(agent: &Agent, node: &str, drained: &mut Slots, timers: &mut Timers) -> Result<Progress, Report> {
-    let (left, shown) = (slots(agent, node).await?, printable(node));
+    let (left, shown) = (running_slots(agent, node).await?, printable(node));
     drained.extend(left.clone());
     let mut notes = Vec::new();
     if !left.is_empty() && draining_node(agent, node).await?.state() == v1::NodeState::Down {
@@ -104,7 +116,7 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, timers: &mut Timer
 
 /// Fails if the node is not being drained any more.
 async fn draining_node(agent: &Agent, node: &str) -> Result<v1::Node, Report> {
-    let current = answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default();
+    let current = inspect(agent, node).await?;
     if current.availability() != Availability::Drain.into() {
         let message = format!("the drain of node `{}` was cancelled: its availability has changed", printable(node));
         return Err(Failure::new(FailureKind::Conflict, message).into());

@@ -20,11 +20,16 @@ pub async fn call<T>(call: impl Future<Output = Result<Response<T>, Status>>) ->
     Box::pin(call).await.map(Response::into_inner).map_err(|status| older_daemon::explain(status, "standby volumes"))
 }
 
-/// The primary copies of the cluster's replicated volumes.
-pub async fn primaries(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
+/// The copies that the cluster has recorded, and their standbys.
+pub async fn recorded(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
     let listed = Box::pin(collect(agent.services().list_volumes(v1::ListRecordedVolumesRequest::default()))).await;
     let listed = older_daemon::or(listed, async { Ok(v1::ListVolumesResponse::default()) }).await?;
-    Ok(listed.volumes.into_iter().filter(|row| row.replication.is_some() && !row.is_standby).collect())
+    Ok(listed.volumes)
+}
+
+/// The primary copies of the cluster's replicated volumes.
+pub async fn primaries(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
+    Ok(recorded(agent).await?.into_iter().filter(|row| row.replication.is_some() && !row.is_standby).collect())
 }
 
 /// Ends a command as a move to `node` ends.
