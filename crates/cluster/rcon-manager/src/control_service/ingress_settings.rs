@@ -94,6 +94,24 @@ fn entries(flag: &str, list: &v1::StringList, normal: impl Fn(&str) -> Result<St
     Ok(entries)
 }
 
+/// A list replaces the earlier one, which surprises whoever meant to add to it.
+pub(super) fn warnings(old: Option<&v1::IngressSettings>, new: Option<&v1::IngressSettings>) -> Vec<String> {
+    let defaults = v1::IngressSettings::default();
+    let (old, new) = (old.unwrap_or(&defaults), new.unwrap_or(&defaults));
+    let replaced = |flag: &str, old: &[String], new: &[String]| {
+        let dropped: Vec<&str> = old.iter().filter(|entry| !new.is_empty() && !new.contains(entry)).map(String::as_str).collect();
+        (!dropped.is_empty())
+            .then(|| format!("{flag} replaces the list, and has dropped {}; repeat the flag for each entry", dropped.join(", ")))
+    };
+    let everybody = new.trusted_proxies.iter().find(|subnet| subnet.ends_with("/0") && !old.trusted_proxies.contains(subnet));
+    let warnings = [
+        replaced("--trusted-proxy", &old.trusted_proxies, &new.trusted_proxies),
+        replaced("--ingress-constraint", &old.constraints, &new.constraints),
+        everybody.map(|subnet| format!("with --trusted-proxy {subnet}, every client that reaches a node can claim any address")),
+    ];
+    warnings.into_iter().flatten().collect()
+}
+
 fn invalid(message: impl Into<String>) -> Failure {
     Failure::new(FailureKind::InvalidArgument, message)
 }
@@ -104,6 +122,15 @@ mod tests {
 
     fn list(values: &[&str]) -> Option<v1::StringList> {
         Some(v1::StringList { values: values.iter().map(|text| (*text).to_owned()).collect() })
+    }
+
+    #[test]
+    fn a_list_that_drops_an_entry_or_trusts_everybody_gets_a_warning() {
+        let trusting = |subnets| changed(None, &v1::IngressUpdate { trusted_proxies: list(subnets), ..Default::default() }).unwrap();
+        let warned = |subnets| warnings(trusting(&["192.0.2.0/24"]).as_ref(), trusting(subnets).as_ref()).concat();
+        assert!(warned(&["198.51.100.0/24"]).contains("has dropped 192.0.2.0/24"));
+        assert!(warned(&["192.0.2.0/24", "::/0"]).contains("can claim any address"));
+        assert_eq!(warned(&["198.51.100.0/24", "192.0.2.0/24"]) + &warned(&[]), "");
     }
 
     #[test]

@@ -42,6 +42,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
                 require_level(state, rcon_proto::routes::ROUTE_OPTIONS_LEVEL, "have these settings for certificates")?;
             }
             of_ingress = crate::certificates::settings::check(state, old.ingress.as_ref(), &new.ingress.clone().unwrap_or_default())?;
+            of_ingress.extend(super::ingress_settings::warnings(old.ingress.as_ref(), new.ingress.as_ref()));
         }
         if new.encrypt_overlays {
             require_level(state, ENCRYPTION_LEVEL, "encrypt overlays by default")?;
