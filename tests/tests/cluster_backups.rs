@@ -76,6 +76,8 @@ fn a_locked_cluster_with_a_changed_backup_key_is_restored_from_a_worker_behind_n
     let file = data(&cluster, "h2").join("backups").join(stored(&cluster, "h2").pop().unwrap());
     let restore = format!("rconctl swarm restore --advertise-addr 10.99.0.11 {}", file.display());
     on_h1(&format!("! {restore}"), "give its key with --key-file");
+    on_h1("! rconctl swarm restore --key-file missing.key --from 10.99.0.11", "backup-CLUSTER.key");
+    on_h1("! rconctl swarm restore --key-file new.key --from 10.99.0.11 10.99.0.12", "repeat --from");
     on_h1(&format!("! {restore} --key-file old.key"), "encrypted to another key");
     on_h1(&format!("cat old.key new.key >both.key; {restore} --key-file both.key <unlock.key"), "Swarm restored");
     on_h1("rconctl secret ls", "latest");

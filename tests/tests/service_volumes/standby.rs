@@ -95,6 +95,8 @@ fn removing_the_standby_of_a_lost_primary_warns_and_its_host_can_bring_it_back()
     assert!(warned.contains("may be its last copy") && warned.contains("`rconctl volume promote data h3`"), "{warned}");
     assert!(warned.contains("node `h2` has the only copy"), "{warned}");
 
+    assert_refused(h1, "volume promote --dry-run data", "join that host again");
+    assert_refused(h1, "volume promote --dry-run date", "the cluster knows no volume `date`");
     let left = cluster.rconctl("h3").finish(&["swarm", "leave"]).unwrap();
     assert!(left.status.success() && left.stderr.contains("the standby of volume `data` stays on this host"), "{left:?}");
     cluster.join("h3", "worker");

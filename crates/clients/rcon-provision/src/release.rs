@@ -22,7 +22,7 @@ impl ReleaseFile {
 
     fn parse(line: &str) -> Option<Self> {
         let (sha256, rest) = line.split_once(' ')?;
-        let name = rest.strip_prefix([' ', '*'])?;
+        let name = rest.strip_prefix([' ', '*'])?.trim_start_matches("./");
         let is_digest = sha256.len() == 64 && sha256.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "._+~-".contains(c));
         let package = Package::of_file_name(name).filter(|_| is_digest && is_plain)?;
@@ -37,7 +37,7 @@ mod tests {
     #[test]
     fn a_release_lists_only_packages_with_a_digest_and_a_plain_name() {
         let names =
-            [" rcon_1+2.g3_arm64.deb", "*rcon-1-x86_64.tar.gz", " rconctl-1-linux-x86_64.tar.gz", " rcon_1_/../a.deb", " rcon_1_?.deb"];
+            [" rcon_1+2.g3_arm64.deb", "*./rcon-1-x86_64.tar.gz", " rconctl-1-linux-x86_64.tar.gz", " rcon_1_/../a.deb", " rcon_1_?.deb"];
         let text = names.map(|name| format!("{} {name}\r\n", "A".repeat(64))).concat() + "abc  rcon_1_amd64.deb\n<html>";
         let files = ReleaseFile::list(&text);
         assert_eq!(files.iter().map(|file| file.name.as_str()).collect::<Vec<_>>(), ["rcon_1+2.g3_arm64.deb", "rcon-1-x86_64.tar.gz"]);

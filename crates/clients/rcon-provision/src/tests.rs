@@ -284,6 +284,7 @@ fn without_a_quorum_only_stopped_managers_are_started() {
     assert!(world.plan().unwrap().is_partial);
     world.hosts.drain(..3);
     world.assert_refused("none of the hosts is a manager");
+    world.assert_refused("swarm restore --key-file");
 }
 
 #[test]

@@ -76,7 +76,11 @@ pub fn for_extra_argument(path: &str, word: &str) -> Option<String> {
     match path {
         "service update" => Some(format!("it updates one service; give a new image as `--image {word}`, and a new command with --args")),
         "service logs" => Some("it reads one service; `rconctl stack logs STACK` reads all of a stack".to_owned()),
-        "stack deploy" => Some("it deploys all services of the files, as in `rconctl stack deploy -c FILE STACK`".to_owned()),
+        "stack deploy" => Some(
+            "it deploys all services of the files, as in `rconctl stack deploy -c FILE STACK`; repeat -c for each file, and write \
+             `--detach=false` as one word"
+                .to_owned(),
+        ),
         _ => None,
     }
 }

@@ -41,6 +41,8 @@ fn a_habit_from_a_neighbouring_command_is_answered_with_the_right_form() {
         ("stack up -f compose.yaml shop", "-c FILE"),
         ("stack deploy --remove-orphans -c compose.yaml shop", "`--prune`"),
         ("stack deploy --replicas 2 -c compose.yaml shop", "Compose file"),
+        ("stack deploy --detach false -c compose.yaml shop", "`--detach=false`"),
+        ("swarm upgrade", "`rconctl swarm provision "),
         ("service restart web", "`rconctl service update --force web`"),
         ("stack exec web sh", "`rconctl service exec STACK_SERVICE COMMAND`"),
         ("scale web=2", "`rconctl service scale`"),

@@ -16,6 +16,7 @@ pub fn advice(root: &Command, typed: &Typed<'_>, word: &str) -> Option<String> {
         ("route", "create" | "add" | "update") => Some(of_route("--route-add HOST:PORT")),
         ("route", "rm" | "remove" | "delete") => Some(of_route("--route-rm HOST[/PATH]")),
         ("route", "inspect") => Some("use `rconctl route ls --filter host=HOST --format json`".to_owned()),
+        ("swarm" | "node", "upgrade") => Some("run `rconctl swarm provision HOST…` with the new release".to_owned()),
         ("service", "run") => Some("use `rconctl service create IMAGE`".to_owned()),
         // It may run already, and a fixed number would scale it down.
         ("service", "start" | "unpause") | ("stack", "unpause") => {

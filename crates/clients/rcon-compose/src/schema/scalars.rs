@@ -28,7 +28,7 @@ pub fn parse_flag(text: &str) -> Option<bool> {
 }
 
 pub fn integer(node: &Node, text: &str) -> Checked {
-    text.trim().parse::<i64>().map(literal).map_err(|_| wrong(node, text, "a whole number", "write one such as 3"))
+    text.trim().parse::<i64>().map(literal).map_err(|_| wrong(node, text, "a whole number", "write one such as 1"))
 }
 
 /// A number of devices; `all` is -1.

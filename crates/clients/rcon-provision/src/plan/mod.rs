@@ -99,7 +99,8 @@ fn revive(request: &Request, hosts: &[Host], why: &Failure) -> Result<Plan, Fail
     }
     Err(match managers().next() {
         Some(_) => why.clone().during("could not read the state of the cluster"),
-        None => refused("none of the hosts is a manager of their cluster".to_owned()).hint("name at least one manager too"),
+        None => refused("none of the hosts is a manager of their cluster".to_owned())
+            .hint(format!("name at least one manager too; {}", refusals::IF_MANAGERS_LOST)),
     })
 }
 

@@ -7,6 +7,10 @@ use rcon_types::{Failure, FailureKind};
 use super::software;
 use crate::{Action, Cluster, Host, Installation, Request, deciding_member};
 
+/// Provisioning cannot replace the last manager, and leaving would stop the tasks of the surviving nodes.
+pub(super) const IF_MANAGERS_LOST: &str =
+    "if all managers are lost, run `rconctl -H ssh://NEW_HOST swarm restore --key-file FILE --from NODE`";
+
 /// The first reason of each host that is refused.
 pub fn of_hosts(request: &Request, hosts: &[Host], cluster: Option<&Cluster>) -> Vec<Failure> {
     let of_host = |(at, host): (usize, &Host)| {
@@ -35,7 +39,7 @@ fn membership(host: &Host, first: &Host, cluster: Option<&Cluster>) -> Option<Fa
     let Some(own) = first.member else {
         return Some(refusal(
             format!("{name} is in the cluster {}, and the first host, {}, is in none", member.cluster, first.name),
-            format!("to add hosts to that cluster, name one of its nodes first; to take the host out of it, {leave}"),
+            format!("to add hosts to that cluster, name one of its nodes first; {IF_MANAGERS_LOST}; to take the host out of it, {leave}"),
         ));
     };
     if own.cluster != member.cluster {

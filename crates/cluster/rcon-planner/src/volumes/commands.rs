@@ -137,10 +137,14 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
     change.warn_of_slots_without_node();
     if change.decision == Decision::default() {
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
-        let failure = Failure::new(FailureKind::NotFound, format!("the cluster knows no volume `{name}`{whose}"));
-        return Err(failure.hint("`rconctl volume ls --cluster` lists the volumes and their slots"));
+        return Err(unknown_volume(name, &whose));
     }
     Ok(change.decision)
+}
+
+pub(super) fn unknown_volume(name: &str, whose: &str) -> Failure {
+    Failure::new(FailureKind::NotFound, format!("the cluster knows no volume `{name}`{whose}"))
+        .hint("`rconctl volume ls --cluster` lists the volumes and their slots")
 }
 
 /// A decision in the making.

@@ -27,6 +27,10 @@ impl Standbys<'_> {
         let old = self.record_to_promote(request, named)?;
         let none = || refusal(format!("volume `{name}` has no standby"), "`rconctl volume ls --cluster` shows its copies");
         let node = named.or(old.standby()).ok_or_else(none)?;
+        if self.state.node(node).is_none() {
+            let hint = format!("join that host again, and run `rconctl volume promote {name} NODE`");
+            return Err(refusal(format!("the node of the standby of volume `{name}` was removed"), hint));
+        }
         let is_recorded = self.state.replication(old.id) == Some(&old);
         if is_recorded && self.state.is_replication_unconfirmed(&old) {
             return Err(self.busy(&old));
@@ -170,6 +174,9 @@ impl Standbys<'_> {
                 self.unrecorded().into_iter().find(|record| record.volumes.contains(name) && (named.is_none() || record.standby() == named))
             }
         };
+        if record.is_none() && self.state.volume_copies(name).next().is_none() && self.state.reported_volumes(name).next().is_none() {
+            return Err(commands::unknown_volume(name, ""));
+        }
         let hint = format!("give it one with `rconctl volume replicate --size SIZE {name}`");
         let record = record.ok_or_else(|| refusal(format!("volume `{name}` has no standby"), hint))?;
         if record.primary().is_some() || commands::current_copies(self.state, name).next().is_none() {

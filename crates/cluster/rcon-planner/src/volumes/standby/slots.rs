@@ -82,7 +82,7 @@ pub(super) fn users<'a>(state: &'a State, record: &'a v1::Replication) -> impl I
 /// How to go on with the standby of a copy that is not available.
 pub(in crate::volumes) fn promotion_advice(state: &State, name: &str, lost: NodeId) -> Option<String> {
     let record = state.replication_of(name, lost)?;
-    let standby = host(state, record, Some(record.standby()?));
+    let standby = host(state, record, Some(record.standby().filter(|node| state.node(*node).is_some())?));
     let option = if state.node(lost).is_none() || is_down(state, lost) { "" } else { " --accept-loss" };
     Some(format!("use its standby with `rconctl volume promote{option} {name} {standby}`"))
 }

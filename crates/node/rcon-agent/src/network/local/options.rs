@@ -85,6 +85,9 @@ impl From<OptionError> for Failure {
     fn from(error: OptionError) -> Self {
         let failure = Self::from_error(FailureKind::InvalidArgument, &error);
         match error {
+            OptionError::Unknown { option, .. } if option == "encrypted" => {
+                failure.hint("only overlays are encrypted: use `--driver overlay`")
+            }
             OptionError::Unknown { driver: "macvlan", .. } => failure.hint("valid options: parent, macvlan_mode and mtu"),
             OptionError::Unknown { driver: "cni", .. } => failure.hint("valid option: conflist"),
             OptionError::Unknown { .. } => failure.hint(

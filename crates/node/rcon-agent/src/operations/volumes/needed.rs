@@ -127,7 +127,7 @@ fn owners(name: &str, answer: &Answer, last_services: &[String]) -> Option<Strin
     let unknown_because = match answer {
         Ok(Some(needed)) => {
             let volume = needed.get(name)?;
-            let what = if volume.is_only_copy { "is the only copy of the data of" } else { "is needed by" };
+            let what = if volume.is_only_copy { "is the only copy of the data of" } else { "may hold data of" };
             return Some(format!("{what} {}", listed(&volume.services)));
         }
         Ok(None) => "this host has left the cluster",

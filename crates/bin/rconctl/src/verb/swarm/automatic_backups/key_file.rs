@@ -13,7 +13,9 @@ const MAX_BYTES: usize = 16 << 10;
 /// All keys in a file.
 pub fn read(path: &Path) -> Result<Vec<PrivateKey>, Report> {
     let what = format!("could not read the key file `{}`", path.display());
-    let text = File::open(path).and_then(|file| read_text(file, MAX_BYTES, Comments::Trailing)).map_err(|error| local(&what, &error))?;
+    let hint = "`rconctl swarm provision` writes the key to ~/.config/rcon/backup-CLUSTER.key, on the machine that runs it";
+    let file = File::open(path).map_err(|error| local(&what, &error).failure().clone().hint(hint))?;
+    let text = read_text(file, MAX_BYTES, Comments::Trailing).map_err(|error| local(&what, &error))?;
     Ok(PrivateKey::parse_file(&text).map_err(|failure| failure.during(what))?)
 }
 

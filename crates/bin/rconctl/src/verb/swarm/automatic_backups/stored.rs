@@ -31,7 +31,9 @@ pub async fn list(agent: &Agent) -> Result<BTreeSet<BackupName>, Report> {
 
 /// The backup called `wanted`, or else the newest, of the daemon `own` and those at `hosts`, decrypted.
 pub async fn fetch(own: &Agent, hosts: &[String], wanted: Option<&str>, keys: &[PrivateKey]) -> Result<(BackupName, Vec<u8>), Report> {
-    let wanted: Option<BackupName> = wanted.map(str::parse).transpose()?;
+    let hint = "repeat --from for each host; `rconctl swarm backup --list` on a node shows the names of backups";
+    let parse = |name: &str| name.parse().map_err(|failure: Failure| failure.during(format!("could not restore `{name}`")).hint(hint));
+    let wanted: Option<BackupName> = wanted.map(parse).transpose()?;
     let mut sources = vec![("the restoring host", own.clone(), list(own).await?)];
     for host in hosts {
         let agent = Agent::new(&Endpoint::parse(&if host.contains('/') { host.clone() } else { format!("ssh://{host}") })?);
