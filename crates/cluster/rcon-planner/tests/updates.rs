@@ -70,6 +70,11 @@ fn an_image_that_only_an_excluded_or_lost_node_can_run_leaves_a_global_service_r
         cluster.update(spec.image("v2").placement(|placement| placement.platforms = vec!["linux/arm64".into()]));
         let events = cluster.run(30);
         assert!(events.len() <= 1, "{events:?}");
+        if is_lost {
+            cluster.reconnect(4);
+            let events = [events, cluster.run(30)].concat().join(", ");
+            assert!(["down h1 v1", "down h2 v1", "down h3 v1", "up h4 v2"].iter().all(|event| events.contains(event)), "{events}");
+        }
     }
 }
 

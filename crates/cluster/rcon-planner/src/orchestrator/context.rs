@@ -151,11 +151,14 @@ impl<'a> Context<'a> {
         Some(self.clock.after_grace(silent_since_ms.saturating_add(self.spec.reschedule_after_ms.unwrap_or(DEFAULT_RESCHEDULE_AFTER_MS))))
     }
 
+    pub fn has_image_for(&self, node: &v1::Node) -> bool {
+        spec::supports_platform(self.spec.task.as_ref(), node)
+    }
+
     /// Whether the image is only for the architectures of other nodes. One that no eligible node can run must stop no task.
     pub fn is_for_other_nodes(&self, node: &v1::Node) -> bool {
-        let supports = |node: &v1::Node| spec::supports_platform(self.spec.task.as_ref(), node);
-        let can_run = |other: &v1::Node| supports(other) && takes_tasks(other) && self.belongs_on(other);
-        !supports(node) && *self.has_platform.get_or_init(|| self.state.nodes().any(|(_, other)| can_run(other)))
+        let can_run = |other: &v1::Node| self.has_image_for(other) && takes_tasks(other) && self.belongs_on(other);
+        !self.has_image_for(node) && *self.has_platform.get_or_init(|| self.state.nodes().any(|(_, other)| can_run(other)))
     }
 
     /// Whether a global service belongs on a node, be it up or down.

@@ -133,6 +133,10 @@ impl<'a> SlotPlanner<'a> {
 
     /// Stops the tasks that cannot stay, without waiting for a permit. Returns the newest of them.
     pub fn evict(&mut self) -> Option<&'a v1::Task> {
+        // For `Context::is_for_other_nodes`.
+        if let Slot::Node(id) = self.slot {
+            self.decision.depends_on_all_nodes |= self.context.state.node(id).is_some_and(|node| !self.context.has_image_for(node));
+        }
         let mut evicted = None;
         for (id, task) in self.live.clone() {
             if self.must_leave(task) || self.context.lost_at_ms(task).is_some_and(|time_ms| self.reached(time_ms)) {
