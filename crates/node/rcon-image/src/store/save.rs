@@ -106,13 +106,13 @@ impl ImageStore {
         }
         let named = texts.iter().filter_map(|text| text.parse::<ImageName>().ok()?.digest);
         let indexes: BTreeSet<Digest> = chosen.values().filter_map(|(image, _)| image.indexes.last().copied()).chain(named).collect();
-        for image in images.values().filter(|image| image.indexes.iter().any(|index| indexes.contains(index))) {
-            chosen.entry(image.id).or_insert_with(|| (image.clone(), BTreeSet::new()));
-        }
         let successors =
             |index: &Digest| chosen.values().filter_map(|(image, _)| image.indexes.iter().rev().position(|own| own == index)).max();
         let mut built: Vec<Digest> = indexes.into_iter().filter(|index| successors(index).is_some()).collect();
         built.sort_by_key(|index| std::cmp::Reverse(successors(index)));
+        for image in images.values().filter(|image| image.indexes.iter().any(|index| built.contains(index))) {
+            chosen.entry(image.id).or_insert_with(|| (image.clone(), BTreeSet::new()));
+        }
         Ok((chosen, built))
     }
 }

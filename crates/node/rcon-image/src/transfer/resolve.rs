@@ -96,7 +96,7 @@ impl Transfers {
         })
     }
 
-    /// The platform of an image that was built or imported here or on a likely peer. It asks no registry, and gives up soon.
+    /// The platform of an image that was built or imported here or on a peer. It asks no registry, and gives up soon.
     pub fn platform_of_build<'a>(&'a self, image: &'a str) -> BoxFuture<'a, Option<Platform>> {
         Box::pin(async move {
             let inner = &self.inner;
@@ -105,7 +105,7 @@ impl Transfers {
             }
             let on_peers = async {
                 let found =
-                    inner.peers.get()?.image(&image.parse().ok()?, None, Reach::Few).await.filter(|found| found.digests.is_empty())?;
+                    inner.peers.get()?.image(&image.parse().ok()?, None, Reach::All).await.filter(|found| found.digests.is_empty())?;
                 inner.platforms_of(&inner.cluster_document(found.manifest).await?, None).await?.pop()
             };
             timeout(RESOLVE_BUILD, on_peers).await.ok()?
