@@ -28,7 +28,7 @@ impl Standbys<'_> {
         let none = || refusal(format!("volume `{name}` has no standby"), "`rconctl volume ls --cluster` shows its copies");
         let node = named.or(old.standby()).ok_or_else(none)?;
         if self.state.node(node).is_none() {
-            let hint = format!("join that host again, and run `rconctl volume promote {name} NODE`");
+            let hint = format!("if the primary is lost too, join that host again, and run `rconctl volume promote {name} NODE`");
             return Err(refusal(format!("the node of the standby of volume `{name}` was removed"), hint));
         }
         let is_recorded = self.state.replication(old.id) == Some(&old);
