@@ -98,7 +98,10 @@ impl ConnectError {
         match self {
             Self::Resolve { .. } => "check the spelling, or give an IP address".to_owned(),
             Self::Dial { address, .. } | Self::Timeout { address } => {
-                format!("check that rcond runs there and is in a cluster, and that no firewall blocks TCP port {}", address.port())
+                let port = address.port();
+                let default =
+                    if port == crate::DEFAULT_PORT { String::new() } else { format!(" (the default is {})", crate::DEFAULT_PORT) };
+                format!("check that rcond runs there and is in a cluster, and that no firewall blocks TCP port {port}{default}")
             }
             Self::Handshake { .. } => "check that the port is rcond's, and that this node is still in the cluster".to_owned(),
             Self::Refused { source, .. } => source.hint().to_owned(),
@@ -106,7 +109,7 @@ impl ConnectError {
                 io::ErrorKind::PermissionDenied => {
                     "run it as root, or as a member of the group rcon-admin, or of that set as socket_group in rcond.toml".to_owned()
                 }
-                _ => "start rcond, or set RCON_HOST to its socket".to_owned(),
+                _ => "start rcond, or set RCON_HOST to its socket; for another machine, set it to ssh://USER@HOST".to_owned(),
             },
             Self::Stopping => "try again when rcond is up".to_owned(),
             Self::Transport(failure) => failure.hint.clone().unwrap_or_default(),
