@@ -9,7 +9,7 @@ use std::{
 
 use rcon_proto::v1;
 use rcon_state::State;
-use rcon_types::registry::ImageParts;
+use rcon_types::{TemplateId, registry::ImageParts};
 use tokio::time::timeout;
 
 use crate::shared::Shared;
@@ -31,18 +31,31 @@ pub(super) fn pinned(state: &State) -> v1::ListServiceImagesResponse {
 /// Each image with the name of a service that needs it.
 fn images(state: &State) -> BTreeMap<&str, &str> {
     let specs = state.services().flat_map(|(_, service)| [&service.spec, &service.previous_spec]).flatten();
-    let in_specs = specs.chain(state.saved_specs()).map(|spec| (&spec.task, &spec.name));
-    // After two updates in a row, tasks of a third specification may be left.
-    let is_wanted = |task: &v1::Task| task.state() <= v1::TaskState::Running && task.desired_state() < v1::TaskState::Shutdown;
-    let templates = state.tasks().filter(|(_, task)| is_wanted(task)).filter_map(|(_, task)| state.template_of(task));
-    let in_tasks = templates.map(|template| (&template.task, &template.service_name));
     let mut images = BTreeMap::new();
-    for (task, service) in in_specs.chain(in_tasks) {
-        if let Some(container) = task.as_ref().and_then(|task| task.container.as_ref()) {
-            images.entry(container.image.as_str()).or_insert(service.as_str());
+    for spec in specs.chain(state.saved_specs()) {
+        if let Some(image) = image_of(spec.task.as_ref()) {
+            images.entry(image).or_insert(spec.name.as_str());
+        }
+    }
+    // After two updates in a row, tasks of a third specification may be left. Only those are read: this may run every second.
+    for template in state.templates() {
+        if let Some(image) = image_of(template.task.as_ref())
+            && !images.contains_key(image)
+            && has_unfinished_task(state, template)
+        {
+            images.insert(image, &template.service_name);
         }
     }
     images
+}
+
+fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
+    Some(&task?.container.as_ref()?.image)
+}
+
+fn has_unfinished_task(state: &State, template: &v1::Template) -> bool {
+    let is_wanted = |task: &v1::Task| task.state() <= v1::TaskState::Running && task.desired_state() < v1::TaskState::Shutdown;
+    TemplateId::from_slice(&template.id).is_ok_and(|id| state.tasks_of_template(id).any(|(_, task)| is_wanted(task)))
 }
 
 /// Matches as a node's store does: a digest under any name, else a tag, an id or the start of one.

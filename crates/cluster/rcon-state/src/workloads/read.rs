@@ -119,6 +119,11 @@ impl State {
         self.workloads.index.node_tasks.range((node, first())..=(node, last())).filter_map(|(_, id)| self.keyed_task(*id))
     }
 
+    /// The tasks of a template, finished ones included, in order of their ids.
+    pub fn tasks_of_template(&self, template: TemplateId) -> impl Iterator<Item = (TaskId, &v1::Task)> {
+        self.workloads.index.template_tasks.range((template, first())..=(template, last())).filter_map(|(_, id)| self.keyed_task(*id))
+    }
+
     /// The tasks that wait for the scheduler, in order of their ids.
     pub fn pending_tasks(&self) -> impl Iterator<Item = (TaskId, &v1::Task)> {
         self.workloads.index.pending.iter().filter_map(|id| self.keyed_task(*id))
