@@ -7,6 +7,7 @@
 
 mod admission;
 mod applied;
+mod background;
 mod clock;
 mod consensus;
 mod context;

@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use crate::{
     RaftError, Timing,
     applied::Applied,
+    background::at_low_priority,
     digest::Digest,
     seal::Sealer,
     snapshot_file,
@@ -104,7 +105,7 @@ impl StateMachine {
         let Ok(permit) = Arc::clone(&self.digests_running).try_acquire_owned() else { return };
         let (state, applied) = (self.state.clone(), Arc::clone(&self.applied));
         rcon_spawn::blocking(move || {
-            let digest = Digest { index: state.revision().0, sha256: state.digest() };
+            let digest = Digest { index: state.revision().0, sha256: at_low_priority(|| state.digest()) };
             applied.digests.locked().add(digest);
             drop(permit);
         });
@@ -186,7 +187,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Image) -> io::Result<()> {
-        self.files.store(meta.clone(), snapshot.clone()).await?;
+        self.files.store(meta.clone(), snapshot.clone(), snapshot_file::encode).await?;
         self.state = snapshot.0;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -210,14 +211,15 @@ impl Files {
     ///
     /// openraft may install the leader's snapshot while it builds one. The log is then purged up to the newer of the two, so the older one
     /// must not replace it.
-    async fn store(&self, meta: SnapshotMeta, image: Image) -> io::Result<()> {
+    async fn store(&self, meta: SnapshotMeta, image: Image, encode: fn(&SnapshotMeta, &State) -> Vec<u8>) -> io::Result<()> {
         let files = self.clone();
         let written = rcon_spawn::blocking(move || {
+            let text = encode(&meta, &image.0);
             let mut stored = files.applied.snapshot_stored.locked();
             if meta.last_log_id < *stored {
                 return Ok(());
             }
-            snapshot_file::write(&files.path, &files.sealer, &meta, &image.0).map_err(|error| match error {
+            snapshot_file::write_encoded(&files.path, &files.sealer, &meta, &text).map_err(|error| match error {
                 RaftError::Io { source, .. } => source,
                 other => io::Error::other(other.to_string()),
             })?;
@@ -240,7 +242,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = Image;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot<crate::types::LeaderId, u64, crate::types::ManagerNode, Image>> {
-        self.files.store(self.meta.clone(), self.image.clone()).await?;
+        self.files
+            .store(self.meta.clone(), self.image.clone(), |meta, state| at_low_priority(|| snapshot_file::encode(meta, state)))
+            .await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: self.image.clone() })
     }
 }

@@ -38,7 +38,11 @@ pub(crate) fn encode(meta: &SnapshotMeta, state: &State) -> Vec<u8> {
 
 /// Writes the snapshot file of a Raft directory. Blocks.
 pub(crate) fn write(path: &Path, sealer: &Sealer, meta: &SnapshotMeta, state: &State) -> Result<(), RaftError> {
-    let text = encode(meta, state);
+    write_encoded(path, sealer, meta, &encode(meta, state))
+}
+
+/// The same for the result of [`encode`].
+pub(crate) fn write_encoded(path: &Path, sealer: &Sealer, meta: &SnapshotMeta, text: &[u8]) -> Result<(), RaftError> {
     let index = meta.last_log_id.as_ref().map_or(0, |id| id.index);
     let parts = text.len().div_ceil(PART);
     replace_file(path, |file| {
