@@ -159,6 +159,7 @@ impl Session {
             End::Lost(failure) if was_open => {
                 info!(manager = candidate.address, failure = %failure.message, "session ended; looking for a manager");
                 next.pause = limits::RECONNECT.0;
+                next.turn += pacing::managers_to_skip(self.link.candidates().len(), random());
             }
             End::Lost(failure) => debug!(manager = candidate.address, failure = %failure.message, "no session with this manager"),
         }

@@ -37,6 +37,11 @@ pub(super) fn reconnect_pause(backoff: Duration, interval: Interval, random: u32
     shortest + (longest - shortest).mul_f64(f64::from(random) / f64::from(u32::MAX))
 }
 
+/// How many managers a node skips after the one that it has lost, so that the others get equal shares of that one's nodes.
+pub(super) fn managers_to_skip(managers: usize, random: u32) -> usize {
+    (random as usize).checked_rem(managers.saturating_sub(1)).unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,6 +57,14 @@ mod tests {
         assert_eq!([range(RECONNECT.0, 1), range(SESSION_PAUSE, 1)], [[25, 50], [100, 200]]);
         assert_eq!([range(RECONNECT.0, 5), range(SESSION_PAUSE, 5)], [[25, 3_050], [100, 10_000]]);
         assert_eq!(range(REMOVED_PAUSE, 5), [15_000, 30_000]);
+    }
+
+    #[test]
+    fn the_nodes_of_a_lost_manager_are_spread_over_all_others() {
+        // The first manager is lost, so it is the second one's turn.
+        let next = |managers| [0, 1, 2, 3].map(|random| (1 + managers_to_skip(managers, random)) % managers);
+        assert_eq!([next(1), next(2), next(3), next(5)], [[0; 4], [1; 4], [1, 2, 1, 2], [1, 2, 3, 4]]);
+        assert_eq!(managers_to_skip(0, 7), 0);
     }
 
     #[test]
