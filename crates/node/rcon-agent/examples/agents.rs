@@ -11,7 +11,8 @@
 //! - `no-relays`: they report a feature level without relays, to which real nodes would turn because no handshake is answered;
 //! - `expect COUNT`: they connect as to a cluster of that size, and so do not reconnect when it has grown to it;
 //! - `record`, and later `reach`: the status has how long each failure and start of a task in between took to reach all nodes;
-//! - `status`: nothing else happens.
+//! - `status`: nothing else happens;
+//! - `sessions`: the same, but `running` and `placement` leave out the tasks. Reading all of them would slow nodes that reconnect.
 //!
 //! The nodes end with the input.
 
@@ -76,7 +77,7 @@ impl Simulation {
             ["expect", count] => self.cluster.expected_nodes = count.parse()?,
             ["record"] => self.cluster.hosts.lock().reach = Some(reach::Reach::default()),
             ["reach"] => self.reach_ms = self.cluster.hosts.lock().reach.take().unwrap_or_default().milliseconds(self.nodes.len()),
-            ["status"] => {}
+            ["status" | "sessions"] => {}
             _ => return Err(format!("`{line}` is no command").into()),
         }
         Ok(())
@@ -97,12 +98,12 @@ impl Simulation {
     }
 
     /// `sessions` counts them by the manager's address. `placement` changes when a task moves, or a node goes down or comes back.
-    fn print_status(&self) {
+    fn print_status(&self, reads_tasks: bool) {
         let (mut running, mut placement) = (0, DefaultHasher::new());
         let mut sessions: BTreeMap<String, usize> = BTreeMap::new();
         for node in &self.nodes {
             let set = node.ledger.current();
-            let tasks = node.running(&set);
+            let tasks = if reads_tasks { node.running(&set) } else { Vec::new() };
             running += tasks.len();
             tasks.iter().for_each(|(id, _)| id.hash(&mut placement));
             set.node.as_ref().map(|own| own.state_changed_ms).hash(&mut placement);
@@ -141,7 +142,7 @@ async fn main() -> Outcome<()> {
     };
     let mut simulation = Simulation { cluster, nodes: Vec::new(), failures: None, failed: 0, position: 0, reach_ms: Vec::new() };
     simulation.grow(count).await?;
-    simulation.print_status();
+    simulation.print_status(true);
     let mut lines = BufReader::new(stdin()).lines();
     loop {
         let line = tokio::select! {
@@ -150,6 +151,6 @@ async fn main() -> Outcome<()> {
         };
         let Some(line) = line else { return Ok(()) };
         simulation.obey(&line).await?;
-        simulation.print_status();
+        simulation.print_status(line != "sessions");
     }
 }

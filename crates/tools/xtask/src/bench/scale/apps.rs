@@ -152,7 +152,7 @@ fn failover(cluster: &mut Cluster, window: Duration) -> anyhow::Result<Option<Fi
         cluster.site.run(survivor, &words).map(|_| true)
     })?;
     let seconds = seconds_until("all nodes have a session and the change", begin, || {
-        let status = cluster.agents.ask("status")?;
+        let status = cluster.agents.ask("sessions")?;
         let sessions: usize = status.sessions.iter().filter(|(manager, _)| *manager != address).map(|(_, count)| count).sum();
         Ok(sessions == cluster.nodes && status.revisions.is_some_and(|[lowest, _]| lowest > latest))
     })?;

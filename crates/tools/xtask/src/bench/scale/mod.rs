@@ -171,7 +171,7 @@ fn failover(cluster: &mut Cluster, window: Duration) -> anyhow::Result<(f64, f64
     let begin = Instant::now();
     let write = kill_and_write(&cluster.site, leader, 0)?.as_secs_f64();
     let back = seconds_until("all nodes have a session", begin, || {
-        let sessions = cluster.agents.ask("status")?.sessions.into_iter().filter(|(manager, _)| !manager.starts_with(&killed));
+        let sessions = cluster.agents.ask("sessions")?.sessions.into_iter().filter(|(manager, _)| !manager.starts_with(&killed));
         Ok(sessions.map(|(_, count)| count).sum::<usize>() == cluster.nodes)
     })?;
     cluster.site.lab.start(leader)?;
