@@ -95,6 +95,9 @@ impl Keys {
 
     /// Selects the unchanged endpoints, gateways and VIPs that have one of the keys. Of a host, one endpoint on each overlay is enough.
     fn select_sharers(&self, state: &HostNetwork, selected: &mut Selected) {
+        if self.addresses.is_empty() && self.macs.is_empty() && self.destinations.is_empty() {
+            return;
+        }
         let hosts = state.hosts.iter().filter(|(_, host)| destinations(host).any(|address| self.destinations.contains(&address)));
         let nodes: BTreeSet<NodeId> = hosts.map(|(id, _)| *id).collect();
         let shares = |addresses: &[IpAddr]| addresses.iter().any(|address| self.addresses.contains(address));

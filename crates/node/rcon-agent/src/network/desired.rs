@@ -113,15 +113,16 @@ fn add_cluster(out: &mut Desired, set: &v1::Assignments, attachments: &Table, ba
         Ok(settings) => out.network.node = settings,
         Err(error) => out.malformed.push(("this node".to_owned(), error)),
     }
+    let mut hosts = Vec::with_capacity(set.peers.len());
     for peer in &set.peers {
         match remote_host(peer) {
-            Ok((id, host)) if id != own => {
-                out.network.hosts.insert(id, host);
-            }
+            Ok((id, host)) if id != own => hosts.push((id, host)),
             Ok(_) => {}
             Err(error) => out.malformed.push((peer.hostname.clone(), error)),
         }
     }
+    // The assignments are sorted, so collecting a map takes linear time, unlike inserting each entry.
+    out.network.hosts = hosts.into_iter().collect();
     let held = held(attachments);
     for assignment in &set.networks {
         if overlay_id(assignment).is_some_and(|id| out.network.networks.contains_key(&id)) {
@@ -220,6 +221,7 @@ fn network(
         local: BTreeMap::new(),
         remote: BTreeMap::new(),
     };
+    let mut remote = Vec::with_capacity(assignment.endpoints.len());
     for endpoint in &assignment.endpoints {
         let id: EndpointId = convert::id("endpoint", &endpoint.id)?;
         let node: NodeId = convert::id("node_id", &endpoint.node_id)?;
@@ -228,13 +230,14 @@ fn network(
         if node != own {
             // A host that is not known yet comes with a later set; its frames have nowhere to go until then.
             if hosts.contains_key(&node) {
-                network.remote.insert(id, RemoteEndpoint { node, addresses, mac });
+                remote.push((id, RemoteEndpoint { node, addresses, mac }));
             }
         } else if let Some((container, attached)) = held.get(&id) {
             let interface = attached.interface_name();
             network.local.insert(id, LocalEndpoint { container: *container, interface, addresses, mac, default_route: false });
         }
     }
+    network.remote = remote.into_iter().collect();
     Ok((convert::id("network", &wire.id)?, network))
 }
 
