@@ -221,6 +221,7 @@ impl Peer {
     pub(crate) fn taking_over(mut self, handed: &HandedPeer) -> Self {
         let now = Instant::now();
         self.inherit(handed.sessions.iter().map(|session| Inherited::new(session, now)).collect());
+        self.needs_keepalives.store(handed.needs_keepalives, Ordering::Relaxed);
         // A loopback endpoint is that of `rcond peer-paths`, which serves only peers without a configured one.
         if handed.endpoint.is_some_and(|endpoint| !endpoint.ip().is_loopback() || self.configured.load().is_none()) {
             self.endpoint.store(handed.endpoint.map(Arc::new));
@@ -231,7 +232,12 @@ impl Peer {
     /// What another process needs to go on, once this one has stopped.
     pub(crate) fn hand_over(&self) -> HandedPeer {
         let now = Instant::now();
-        HandedPeer { node: self.node, endpoint: self.endpoint(), sessions: self.legacy().iter().map(|one| one.hand_over(now)).collect() }
+        HandedPeer {
+            node: self.node,
+            endpoint: self.endpoint(),
+            sessions: self.legacy().iter().map(|one| one.hand_over(now)).collect(),
+            needs_keepalives: self.needs_keepalives.load(Ordering::Relaxed),
+        }
     }
 
     /// The sessions that still serve, the one to seal with first. There are no others from now on.

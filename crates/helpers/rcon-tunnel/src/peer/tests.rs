@@ -41,7 +41,7 @@ fn an_inherited_session_ends_soon_after_there_is_one_of_the_new_keys() {
         left_ms: 100_000,
     };
     let (ours, _) = peer(1, 2);
-    let handed = HandedPeer { node: ours.node, endpoint: None, sessions: vec![session] };
+    let handed = HandedPeer { node: ours.node, endpoint: None, sessions: vec![session], needs_keepalives: false };
     let ours = ours.taking_over(&handed);
     assert!(ours.receiving_session(0x700).is_some());
     ours.renewed.set(Instant::now() - STRAGGLERS).unwrap();
@@ -105,6 +105,7 @@ fn a_peer_whose_path_had_to_be_found_is_never_idle() {
     managed.set_on_demand(false);
     assert!(!is_idle_with_endpoint(&managed));
     assert!(!is_idle_with_endpoint(&peer(3, 2).0.succeeding(&managed)), "after a key rotation");
+    assert!(!is_idle_with_endpoint(&peer(1, 2).0.taking_over(&managed.hand_over())), "after an upgrade");
 }
 
 #[test]

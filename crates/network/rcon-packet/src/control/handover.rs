@@ -16,6 +16,9 @@ pub struct HandedPeer {
     pub endpoint: Option<SocketAddr>,
     /// The sessions that still serve.
     pub sessions: Vec<HandedSession>,
+    /// Whether its path may close without keepalives.
+    #[serde(default)]
+    pub needs_keepalives: bool,
 }
 
 /// A WireGuard session. Whoever hands it over has stopped using it.
