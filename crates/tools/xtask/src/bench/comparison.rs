@@ -47,6 +47,8 @@ enum Verdict {
     Same,
     Better,
     Worse,
+    /// The median is worse, but some runs are as good as the baseline.
+    Noisy,
     TooFewSamples,
 }
 
@@ -85,6 +87,7 @@ impl Comparison {
                 Verdict::Same => "same",
                 Verdict::Better => "BETTER",
                 Verdict::Worse => "WORSE",
+                Verdict::Noisy => "NOISY: repeat with more --rounds",
                 Verdict::TooFewSamples => "not compared",
             };
             let _ = writeln!(text, "{id:<30} {before:>12} {now:>12} {noise:>12} {:<12} {verdict}", samples.unit);
@@ -96,7 +99,6 @@ impl Comparison {
 impl Samples {
     /// The larger of the two ranges.
     fn noise(&self) -> Option<f64> {
-        let range = |runs: &[f64]| (runs.len() > 1).then(|| quantile(runs, 1.0) - quantile(runs, 0.0));
         Some(range(&self.baseline)?.max(range(&self.current)?).max(median(&self.baseline)?.abs() * MIN_NOISE))
     }
 
@@ -105,14 +107,23 @@ impl Samples {
             let fails_now = self.is_current && self.baseline.len() > 1;
             return if fails_now { Verdict::Worse } else { Verdict::TooFewSamples };
         };
-        if (now - before).abs() <= noise {
-            Verdict::Same
+        // An erratic build must not hide a regression in its own range.
+        let steady = range(&self.baseline).unwrap_or(0.0).max(before.abs() * MIN_NOISE);
+        let is_worse = |run: &f64| if higher_is_better(&self.unit) { before - run > steady } else { run - before > steady };
+        if self.current.iter().all(is_worse) {
+            Verdict::Worse
+        } else if (now - before).abs() <= noise {
+            if is_worse(&now) { Verdict::Noisy } else { Verdict::Same }
         } else if (now > before) == higher_is_better(&self.unit) {
             Verdict::Better
         } else {
             Verdict::Worse
         }
     }
+}
+
+fn range(runs: &[f64]) -> Option<f64> {
+    (runs.len() > 1).then(|| quantile(runs, 1.0) - quantile(runs, 0.0))
 }
 
 /// True for rates, and for the images that equal BuildKit's. All other units are costs.
@@ -129,9 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_counts_only_beyond_the_noise_of_both_builds() {
+    fn a_difference_counts_only_beyond_the_noise() {
         assert_eq!(verdict("ms", &[10.0, 11.0], &[14.0, 15.0]), Verdict::Worse);
-        assert_eq!(verdict("ms", &[10.0, 11.0], &[11.0, 18.0]), Verdict::Same);
+        assert_eq!(verdict("ms", &[10.0, 11.0], &[11.0, 18.0]), Verdict::Noisy);
+        assert_eq!(verdict("ms", &[11.0, 18.0], &[16.0, 17.0]), Verdict::Same);
+        assert_eq!(verdict("ms", &[36.0, 36.0, 36.0], &[150.0, 151.0, 400.0]), Verdict::Worse);
         assert_eq!(verdict("ms", &[100.0, 100.0], &[104.0, 104.0]), Verdict::Same);
         assert_eq!(verdict("requests", &[0.0, 0.0], &[1.0, 1.0]), Verdict::Worse);
         assert_eq!(verdict("ms", &[10.0], &[99.0, 99.0]), Verdict::TooFewSamples);
