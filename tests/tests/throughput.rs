@@ -26,6 +26,11 @@ fn the_doctor_measures_each_direction_between_two_nodes_and_leaves_no_network() 
         assert!(!finished.status.success() && finished.stderr.contains(error), "{}", finished.stderr);
     }
     assert_eq!(manager.line("network ls --quiet").unwrap(), networks);
+
+    let terminate =
+        "rconctl network doctor --throughput h1 h2 & until rconctl network ls | grep -q rcon-test; do sleep 0.05; done; kill $!; wait $!";
+    assert_eq!(cluster.lab.run("h1", &["sh", "-c", terminate]).unwrap().status.code(), Some(143));
+    assert_eq!(manager.line("network ls --quiet").unwrap(), networks);
 }
 
 #[test]

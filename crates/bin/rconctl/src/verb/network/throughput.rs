@@ -6,7 +6,10 @@ use rcon_proto::v1::{self, open_probe_request::Target};
 use rcon_rpc::{Channel, status::is_unknown_method, tonic::Status, v1::throughput_client::ThroughputClient};
 use rcon_types::{Failure, FailureKind};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, sleep},
+};
 
 use super::probe::{self, ProbeTarget};
 use crate::{
@@ -33,15 +36,17 @@ struct Measurement<'a> {
     bits_per_second: u64,
 }
 
-/// Measures, prints the result, and removes the overlay, also after a failure or Ctrl-C.
+/// Measures, prints the result, and removes the overlay, also after a failure, Ctrl-C or SIGTERM.
 pub async fn run(agent: &Agent, nodes: [&str; 2], format: &InspectFormat) -> Outcome {
     if Box::pin(node_id(agent, nodes[0])).await? == Box::pin(node_id(agent, nodes[1])).await? {
         return Err(invalid("--throughput needs two different nodes").with_hint("`rconctl node ls` lists them".to_owned()));
     }
     probe::remove_networks(agent).await?;
+    let terminate = signal(SignalKind::terminate());
     let outcome = tokio::select! {
         measured = Box::pin(measure_both(agent, nodes)) => measured.and_then(|measured| show(&measured, format)),
         Ok(()) = tokio::signal::ctrl_c() => Ok(ExitCode::from(130)),
+        Some(()) = async { terminate.ok()?.recv().await } => Ok(ExitCode::from(143)),
     };
     let began = Instant::now();
     while let Err(report) = probe::remove_networks(agent).await {
