@@ -18,6 +18,7 @@ pub mod registry;
 mod secrecy;
 mod seeds;
 mod services;
+mod simulated_nodes;
 mod sshd;
 mod standby;
 mod terminal;

@@ -39,6 +39,7 @@ mod helpers;
 mod history;
 mod host_networks;
 mod https;
+mod idle_peers;
 mod image_archives;
 mod image_copies;
 mod image_indexes;

@@ -1,9 +1,8 @@
 //! The page with 200 simulated nodes (`crates/node/rcon-agent/examples/agents.rs`) and 5,000 tasks.
 
-use std::{process::Stdio, time::Duration};
+use std::time::Duration;
 
 use anyhow::ensure;
-use rcon_lab::Binaries;
 use rcon_tests::{Cluster, Laptop, eventually_within, machine_can};
 
 use super::{Browser, Dashboard};
@@ -14,22 +13,11 @@ fn two_hundred_nodes_and_five_thousand_tasks_stay_usable_by_search_and_grouping(
     if !machine_can() || !Browser::is_installed() {
         return;
     }
-    // Cargo puts examples beside the directory of test programs.
-    let examples = std::env::current_exe().unwrap().parent().unwrap().with_file_name("examples");
-    let Some(agents) = [Binaries::find().unwrap().program("agents"), examples.join("agents")].into_iter().find(|path| path.is_file())
-    else {
-        eprintln!("SKIPPED: the example `agents` is not built; `./dev test` does that");
-        return;
-    };
     let cluster = Cluster::hosts(2);
     cluster.init();
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
     let h1 = cluster.rconctl("h1");
-    let token = h1.line("swarm join-token --quiet worker").unwrap();
-    // They advertise addresses at which the lab's fabric ends what is sent, and run until their input is closed.
-    let mut command = cluster.lab.command("h2", "sh").unwrap();
-    command.args(["-c", "ulimit -n $(ulimit -Hn) && exec \"$0\" \"$@\""]).arg(agents).args([&token, "10.99.0.11:2377", "10.98.0.1", "200"]);
-    let mut simulation = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    let Some(mut simulation) = cluster.simulate_nodes(200, &[]) else { return };
     let wait_for = |line: &str, word: &str, count: usize| {
         eventually_within(Duration::from_secs(180), line, || {
             let listed = h1.line(line)?;

@@ -65,7 +65,9 @@ pub use interface::{ContainerInterface, InterfaceSettings};
 pub use listeners::{listening_tcp_ports, tcp_listeners};
 pub use policy::{PolicySupport, policy_support};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
-pub use rcon_packet::control::{DropReason as TunnelDrop, Status as TunnelStatus, Tables as TunnelTables, TablesUpdate as TunnelUpdate};
+pub use rcon_packet::control::{
+    DropReason as TunnelDrop, Endpoint as TunnelEndpoint, Status as TunnelStatus, Tables as TunnelTables, TablesUpdate as TunnelUpdate,
+};
 pub use rcon_packet::{
     lookup::Answer as NameAnswer,
     probe::{Heard, SECRET as PROBE_SECRET},

@@ -9,7 +9,7 @@ use std::{
 };
 
 use rcon_clock::now_ms;
-use rcon_net::{HostNet, TunnelStatus, tunnel_client};
+use rcon_net::{HostNet, TunnelEndpoint, TunnelStatus, tunnel_client};
 use rcon_netplan::EncryptedBackend;
 use rcon_proto::{
     relays::RELAYS_LEVEL,
@@ -27,6 +27,8 @@ const SESSION_MS: u64 = 180_000;
 
 /// Up to this many peers, the userspace tunnel keeps a session with each. A blocked path then shows before there is traffic.
 const ALWAYS_CONNECTED_PEERS: usize = 128;
+/// How long a check waits for the handshakes that it has started.
+const CHECK_HANDSHAKE: Duration = Duration::from_secs(1);
 
 /// Whether the userspace tunnel keeps sessions only while there is traffic. Not behind NAT, where peers cannot start a handshake.
 pub(super) fn connects_on_demand(set: &Assignments) -> bool {
@@ -173,6 +175,26 @@ impl TunnelWatch {
         }
         let mut stream = self.helper.running().await?;
         tunnel_client::active_status(&mut stream).await.ok().map(from_tunnel)
+    }
+
+    /// Starts a handshake with those of `nodes` that are idle, and waits a moment for it. A peer that does not answer is no longer idle.
+    pub(crate) async fn connect_idle(&self, set: &Assignments, nodes: impl FnOnce() -> BTreeSet<NodeId>) {
+        if self.backend != EncryptedBackend::Userspace || !connects_on_demand(set) {
+            return;
+        }
+        let nodes = nodes();
+        let Some(mut stream) = self.helper.running().await else { return };
+        let Ok(status) = tunnel_client::status(&mut stream).await else { return };
+        let idle = status.peers.iter().filter(|peer| peer.idle && nodes.contains(&peer.node));
+        // Setting the endpoint that a peer already has only starts the handshake.
+        let endpoints = idle.filter_map(|peer| Some(TunnelEndpoint { public_key: peer.public_key, address: peer.endpoint? })).collect();
+        if tunnel_client::set_endpoints(&mut stream, endpoints).await.is_err() {
+            return;
+        }
+        let (deadline, mut pause) = (Instant::now() + CHECK_HANDSHAKE, ASK);
+        while Instant::now() < deadline && self.active(set).await.iter().any(|peer| !peer.connected && nodes.contains(&peer.node)) {
+            sleep(pause.advance()).await;
+        }
     }
 
     /// The names of hosts on an encrypted network that have no session with this one after waiting for them. Those that are down or idle are not

@@ -1,6 +1,7 @@
 //! This node's path to each peer, for `network top`, the doctors, the metrics and the dashboard.
 
 mod helpers;
+mod sample;
 mod verdict;
 
 use std::{sync::Arc, time::Duration};
@@ -43,6 +44,7 @@ impl PathReporter {
     /// The same with `out_of_reach`. If no relay answers, their nodes are asked why.
     pub async fn explained(&self) -> v1::HostPaths {
         let set = self.networking.ledger.current();
+        self.networking.tunnel.connect_idle(&set, || sample::sample(&set)).await;
         let facts = self.facts(&set).await;
         let mut report = verdict::paths(&set, &facts);
         let without_tunnel = report.missing.iter().filter(|missing| missing.cause() != Cause::PlainOverlay);
