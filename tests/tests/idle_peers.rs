@@ -6,7 +6,7 @@ use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, eventually_within, machine_can};
 
 #[test]
-#[ignore = "140 nodes take a minute in a debug build"]
+#[ignore = "it simulates 140 nodes"]
 fn the_doctor_finds_unreachable_peers_without_any_traffic() {
     if !machine_can() {
         return;

@@ -186,7 +186,7 @@ impl TunnelWatch {
         let Some(mut stream) = self.helper.running().await else { return };
         let Ok(status) = tunnel_client::status(&mut stream).await else { return };
         let idle = status.peers.iter().filter(|peer| peer.idle && nodes.contains(&peer.node));
-        // Setting the endpoint that a peer already has only starts the handshake.
+        // Setting the endpoint that a peer already has starts a handshake, and resets its path MTU.
         let endpoints = idle.filter_map(|peer| Some(TunnelEndpoint { public_key: peer.public_key, address: peer.endpoint? })).collect();
         if tunnel_client::set_endpoints(&mut stream, endpoints).await.is_err() {
             return;
