@@ -51,7 +51,7 @@ pub async fn carry(
     // These fail only for a socket that is already reset, which the first read reports.
     let _ = socket.set_nodelay(true);
     reset_on_close(&socket, true);
-    let link = Link { outgoing, credit: Semaphore::new(WINDOW_BYTES), got_end: AtomicBool::new(false) };
+    let link = Link::new(outgoing);
     let (is_complete, result) = link.exchange(&mut socket, &mut incoming).await;
     reset_on_close(&socket, !is_complete);
     drop((socket, link));
@@ -74,9 +74,15 @@ struct Link {
     /// The bytes that the other end has room for.
     credit: Semaphore,
     got_end: AtomicBool,
+    /// A write has met a reset. The kernel reports that only once, so the reader then finds an ordinary end.
+    is_reset: AtomicBool,
 }
 
 impl Link {
+    fn new(outgoing: mpsc::Sender<ForwardFrame>) -> Self {
+        Self { outgoing, credit: Semaphore::new(WINDOW_BYTES), got_end: AtomicBool::new(false), is_reset: AtomicBool::new(false) }
+    }
+
     /// Returns whether both directions were complete, and how `incoming` has ended, if it has.
     async fn exchange(
         &self,
@@ -124,6 +130,9 @@ impl Link {
             let length = reader.read(&mut chunk).await?;
             self.credit.add_permits(CHUNK_BYTES - length);
             if length == 0 {
+                if self.is_reset.load(Ordering::Relaxed) {
+                    return Err(io::ErrorKind::ConnectionReset.into());
+                }
                 self.put(Kind::End(ForwardEnd {})).await;
                 return Ok(());
             }
@@ -166,7 +175,8 @@ impl Link {
                     Err(io::ErrorKind::UnexpectedEof.into())
                 };
             }
-            writer.write_all(&chunk[..length]).await?;
+            let written = writer.write_all(&chunk[..length]).await;
+            written.inspect_err(|error| self.is_reset.store(error.kind() == io::ErrorKind::ConnectionReset, Ordering::Relaxed))?;
             unreported += length;
             if unreported >= CHUNK_BYTES {
                 self.put(Kind::Consumed(std::mem::take(&mut unreported) as u32)).await;
@@ -240,6 +250,20 @@ mod tests {
         for end in ends {
             end.await.unwrap().unwrap();
         }
+    }
+
+    #[tokio::test]
+    async fn a_reset_that_a_write_meets_first_is_not_passed_on_as_an_end() {
+        let (mut socket, server) = socket_pair().await;
+        reset_on_close(&server, true);
+        drop(server);
+        socket.readable().await.unwrap();
+        let ((outgoing, mut frames), (mut upload, buffer)) = (mpsc::channel(QUEUE), tokio::io::duplex(1));
+        let (link, (reader, writer)) = (Link::new(outgoing), socket.split());
+        upload.write_all(b"x").await.unwrap();
+        assert!(link.write(buffer, writer).await.is_err());
+        assert!(link.send(reader).await.is_err());
+        assert!(frames.try_recv().is_err());
     }
 
     #[tokio::test]

@@ -16,6 +16,9 @@ const ADDRESSES: usize = 16;
 
 /// Connects to `port` in the network namespace `namespace`: on the loopback, or else on one of its other addresses.
 ///
+/// Closing the socket resets the connection until the caller clears `SO_LINGER`. The server may accept before this returns, and must
+/// not take a cancellation for the end of the data.
+///
 /// # Errors
 /// Why 127.0.0.1 did not accept, if no address does.
 pub async fn connect_in_namespace(namespace: File, port: u16) -> io::Result<TcpStream> {
@@ -23,6 +26,7 @@ pub async fn connect_in_namespace(namespace: File, port: u16) -> io::Result<TcpS
     let mut first_error = None;
     for (address, socket) in sockets {
         let address = SocketAddr::new(address, port);
+        socket.set_zero_linger()?;
         let error = match socket.connect(address).await {
             // Without a listener, a socket whose ephemeral port happens to be `port` connects to itself.
             Ok(stream) if stream.local_addr()? == address => io::ErrorKind::ConnectionRefused.into(),
@@ -48,5 +52,25 @@ fn address_of(interface: &InterfaceAddress) -> Option<IpAddr> {
     match address.as_sockaddr_in6() {
         Some(v6) => (!v6.ip().is_unicast_link_local()).then(|| v6.ip().into()),
         None => address.as_sockaddr_in().map(|v4| v4.ip().into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncReadExt, net::TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_that_is_dropped_before_its_first_use_is_reset() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let own = File::open("/proc/self/ns/net").unwrap();
+        let client = match connect_in_namespace(own, listener.local_addr().unwrap().port()).await {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return eprintln!("SKIPPED: entering a namespace needs root"),
+            connected => connected.unwrap(),
+        };
+        let (mut server, _) = listener.accept().await.unwrap();
+        drop(client);
+        assert_eq!(server.read_u8().await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
     }
 }
