@@ -113,7 +113,7 @@ pub const NETWORK_IDLE: Duration = Duration::from_secs(5);
 pub const TUNNEL_IDLE: Duration = Duration::from_secs(60);
 /// A tunnel or a name server that was killed is missed for no longer than this.
 pub const HELPER_LOOK: Duration = Duration::from_millis(250);
-/// The shortest time between two writes of a ledger that has services in it.
+/// The shortest time between two writes of a ledger that has services in it, unless a task waits for the second.
 pub const LEDGER_WRITE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a task waits for the ledger's file to catch up.
 pub const LEDGER_STORED: Duration = Duration::from_secs(5);

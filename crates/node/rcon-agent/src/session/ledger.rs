@@ -24,8 +24,8 @@ use rcon_proto::{
 use rcon_types::{MutexExt, NodeId};
 use thiserror::Error;
 use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout, timeout_at},
+    sync::{Notify, watch},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::warn;
 
@@ -93,6 +93,8 @@ pub struct Ledger {
     volume_requests: watch::Sender<u64>,
     /// The set that the file and the journal have.
     stored: watch::Sender<Arc<Assignments>>,
+    /// Ends the pause between two writes.
+    write_wanted: Arc<Notify>,
     /// Held while the file changes: what was forgotten is not written again.
     writing: Mutex<Files>,
     /// Held while `current` changes. Locked after `writing`.
@@ -155,6 +157,7 @@ impl Ledger {
             validity,
             volume_requests,
             stored,
+            write_wanted: Arc::default(),
             writing,
             recent: Mutex::default(),
             replica_orders: ReplicaOrders::default(),
@@ -198,6 +201,9 @@ impl Ledger {
 
     /// Waits until the set in the file meets a condition, for at most [`limits::LEDGER_STORED`]: a failing disk holds nobody up.
     pub async fn wait_stored(&self, condition: impl Fn(&Assignments) -> bool) {
+        if !condition(&self.stored.borrow()) {
+            self.write_wanted.notify_one();
+        }
         let _ = timeout(limits::LEDGER_STORED, self.stored.subscribe().wait_for(|set| condition(set))).await;
     }
 
@@ -318,8 +324,12 @@ impl Ledger {
 
     /// Keeps the files up with the set until the ledger is dropped; one write a change at most, fewer when they come quickly.
     pub async fn persist(self: Arc<Self>) {
+        self.persist_with_pause(limits::LEDGER_WRITE_INTERVAL).await;
+    }
+
+    async fn persist_with_pause(self: Arc<Self>, pause: Duration) {
         let mut changes = self.watch();
-        let weak = Arc::downgrade(&self);
+        let (weak, write_wanted) = (Arc::downgrade(&self), Arc::clone(&self.write_wanted));
         drop(self);
         let mut checkpoint: Option<Instant> = None;
         loop {
@@ -338,7 +348,7 @@ impl Ledger {
             }
             if has_services {
                 // Rollouts change the set many times a second.
-                sleep(limits::LEDGER_WRITE_INTERVAL).await;
+                let _ = timeout(pause, write_wanted.notified()).await;
             }
         }
     }
@@ -426,6 +436,21 @@ mod tests {
         ledger.write(Mode::Checkpoint).unwrap();
         let reopened = Ledger::open(path).unwrap();
         assert_eq!((reopened.current().revision, reopened.resume_revision()), (8, 0));
+    }
+
+    #[tokio::test]
+    async fn a_task_does_not_wait_for_the_pause_between_two_writes() {
+        let directory = tempfile::tempdir().unwrap();
+        let ledger = Arc::new(Ledger::open(directory.path().join("ledger")).unwrap());
+        tokio::spawn(Arc::clone(&ledger).persist_with_pause(Duration::MAX));
+        tokio::task::yield_now().await;
+        for revision in 1..=3 {
+            ledger.take_full(Assignments { tasks: vec![Default::default()], ..set(revision) }).unwrap();
+            ledger.wait_stored(|set| set.revision == revision).await;
+            // That gives up on a slow disk.
+            let mut stored = ledger.stored.subscribe();
+            timeout(Duration::from_secs(60), stored.wait_for(|set| set.revision == revision)).await.unwrap().unwrap();
+        }
     }
 
     #[test]
