@@ -138,6 +138,8 @@ fn a_volume_is_converted_and_converted_back_with_its_files_and_their_owners() {
     wait_for_db(h1, "h3", 3);
     let id = h1.line("node inspect --format {{.ID}} h3").unwrap();
     assert_eq!(h1.line(&format!("volume promote --dry-run data {id}")).unwrap(), "h3 is the primary already.");
+    let standby = h1.wait_until_replicated("data").node;
+    assert_refused(h1, &format!("volume rm --force --node {standby} data"), "volume replicate --off data");
     h1.line("volume replicate --off data").unwrap();
     assert_eq!(files(), before);
     wait_for_volumes(h1, &["data h3 db.1"]);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_engine::{VolumeContent, VolumeRecord};
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{Failure, FailureKind, VolumeName};
 use tracing::{debug, info};
 
 use super::Volumes;
@@ -53,6 +53,14 @@ impl Volumes {
     /// [`Volumes::remove`] for a user: says whose data the volume holds, and keeps it then if the request has `unless_needed`.
     pub async fn remove_with_warning(&self, asked: v1::RemoveVolumeRequest) -> Result<v1::RemoveVolumeResponse, Failure> {
         let name = asked.volume.clone();
+        if asked.generation.is_none() && self.engine.volume(&name).is_err() && self.standbys().iter().any(|own| own.as_str() == name) {
+            let message = format!("node {} has only a standby of volume `{name}`", self.hostname);
+            let hint = match self.services.needed(std::slice::from_ref(&name)).await {
+                Ok(None) => "this host has left its cluster; the image is a file in `replicas` of the data directory".to_owned(),
+                _ => format!("`rconctl volume replicate --off {name}` on a manager ends all replication of it, and restarts its tasks"),
+            };
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
+        }
         let is_unused = self.engine.volume(&name).is_ok_and(|volume| volume.users.iter().all(|user| self.finished_task(user).is_some()));
         let mut warning = String::new();
         // Only a move gives a generation, and it has copied the data.
@@ -88,12 +96,17 @@ impl Volumes {
                 warnings.push(format!("volume `{name}` {owners}; it stays on this host, where `rconctl volume export {name}` saves it"));
             }
         }
-        let standbys = self.engine.replicas().into_values().filter(|image| image.volumes.is_empty() && !image.emptied);
-        warnings.extend(standbys.filter_map(|mut image| image.snapshots.pop()).flat_map(|newest| newest.volumes).map(|name| {
+        warnings.extend(self.standbys().into_iter().map(|name| {
             let remedy = format!("join again and run `rconctl volume promote {name} {}`", self.hostname);
             format!("the standby of volume `{name}` stays on this host; if its primary is lost, {remedy}")
         }));
         bounded(warnings)
+    }
+
+    /// The volumes of which this host has a standby.
+    fn standbys(&self) -> Vec<VolumeName> {
+        let images = self.engine.replicas().into_values().filter(|image| image.volumes.is_empty() && !image.emptied);
+        images.filter_map(|mut image| image.snapshots.pop()).flat_map(|newest| newest.volumes).collect()
     }
 
     /// Where no manager has answered: the services that this host has started with a volume.
@@ -146,8 +159,6 @@ fn bounded(mut warnings: Vec<String>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use rcon_types::FailureKind;
-
     use super::*;
 
     #[test]
