@@ -19,12 +19,13 @@ pub fn are_behind_different_nats(a: Option<IpAddr>, b: Option<IpAddr>) -> bool {
 }
 
 impl v1::PeerPath {
-    /// `direct`, `relay h1 (udp)` or `none`; `-` if it is not known.
+    /// `direct`, `relay h1 (udp)`, `idle` or `none`; `-` if it is not known.
     #[must_use]
     pub fn label(&self) -> String {
         match self.kind() {
             Kind::Direct => "direct".to_owned(),
             Kind::Relay => format!("relay {} ({})", self.relay, self.transport),
+            Kind::Idle => "idle".to_owned(),
             Kind::None => "none".to_owned(),
             Kind::Unspecified => "-".to_owned(),
         }

@@ -189,9 +189,11 @@ fn relay(check: &v1::HostCheck) -> Option<Finding> {
 fn paths(paths: &v1::HostPaths) -> Vec<Finding> {
     let missing = summarize(&paths.missing).into_iter().map(|missing| Finding::bad("paths", Verdict::Warning, missing.text, missing.hint));
     let mut findings: Vec<Finding> = missing.collect();
-    let [direct, relayed] = [Kind::Direct, Kind::Relay].map(|kind| paths.peers.iter().filter(|path| path.kind() == kind).count());
-    if findings.is_empty() && direct + relayed > 0 {
-        findings.push(Finding::ok("paths", format!("paths to other nodes: {direct} direct, {relayed} through a relay")));
+    let [direct, relayed, idle] =
+        [Kind::Direct, Kind::Relay, Kind::Idle].map(|kind| paths.peers.iter().filter(|path| path.kind() == kind).count());
+    if findings.is_empty() && direct + relayed + idle > 0 {
+        let untried = if idle == 0 { String::new() } else { format!(", {idle} idle and not tried") };
+        findings.push(Finding::ok("paths", format!("paths to other nodes: {direct} direct, {relayed} through a relay{untried}")));
     }
     findings
 }
@@ -205,6 +207,8 @@ mod tests {
         let relayed = v1::PeerPath { kind: Kind::Relay.into(), ..Default::default() };
         let mut report = v1::HostPaths { peers: vec![relayed], ..Default::default() };
         assert_eq!(paths(&report), [Finding::ok("paths", "paths to other nodes: 0 direct, 1 through a relay")]);
+        report.peers.push(v1::PeerPath { kind: Kind::Idle.into(), ..Default::default() });
+        assert_eq!(paths(&report), [Finding::ok("paths", "paths to other nodes: 0 direct, 1 through a relay, 1 idle and not tried")]);
         report.missing.push(v1::MissingPath::new(v1::missing_path::Cause::NoRelay, "why", "fix").between("h2", "h3"));
         assert_eq!(paths(&report), [Finding::bad("paths", Verdict::Warning, "no path between nodes h2 and h3: why", "fix")]);
     }

@@ -50,7 +50,7 @@ pub struct Peer {
     handshake_age_ms: Option<u64>,
     path_mtu: Option<u32>,
     dropped: u64,
-    /// `direct`, `relay h1 (udp)` or `none`; absent if the node's release does not report it.
+    /// `direct`, `relay h1 (udp)`, `idle` or `none`; absent if the node's release does not report it.
     path: Option<String>,
     /// Whether the other node is behind NAT, so that it may have no round-trip time.
     behind_nat: bool,

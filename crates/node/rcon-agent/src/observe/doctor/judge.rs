@@ -307,7 +307,7 @@ fn path(case: &Case, findings: &mut Findings) {
         match path.kind() {
             Kind::Direct => findings.show("path", Outcome::Ok, format!("node {here} sends to {there} directly ({})", path.address)),
             Kind::Relay => findings.show("path", Outcome::Ok, format!("node {here} sends to {there} through {}", path.label())),
-            Kind::None | Kind::Unspecified => {}
+            Kind::Idle | Kind::None | Kind::Unspecified => {}
         }
     }
 }

@@ -12,11 +12,17 @@ pub(super) fn add(page: &mut Page, paths: &v1::HostPaths) {
         let (kind, relay, transport) = match path.kind() {
             Kind::Direct => ("direct", "", ""),
             Kind::Relay => ("relay", path.relay.as_str(), path.transport.as_str()),
+            Kind::Idle => ("idle", "", ""),
             Kind::None | Kind::Unspecified => ("none", "", ""),
         };
         (labels(&[("node", &path.hostname), ("path", kind), ("relay", relay), ("transport", transport)]), 1.0)
     });
-    page.metric("gauge", "peer_path_info", "Path to another node (direct, relay or none), as labels; the value is always 1.", current);
+    page.metric(
+        "gauge",
+        "peer_path_info",
+        "Path to another node (direct, relay, idle or none), as labels; the value is always 1.",
+        current,
+    );
     let mut by_peer = |name: &str, help: &str, count: fn(&v1::PeerPath) -> Option<u64>| {
         let samples = paths.peers.iter().filter_map(|path| Some((labels(&[("node", &path.hostname)]), number(count(path)?))));
         page.metric("counter", name, help, samples);

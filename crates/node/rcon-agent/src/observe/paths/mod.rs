@@ -79,11 +79,13 @@ impl PathReporter {
     }
 
     async fn facts(&self, set: &v1::Assignments) -> Facts {
-        let sessions = self.networking.tunnel.all(set).await.into_iter().filter(|peer| peer.connected || peer.idle);
+        let peers = self.networking.tunnel.all(set).await;
+        let sessions = peers.iter().filter(|peer| peer.connected || peer.idle);
         let down = set.peers.iter().chain(&set.mesh_peers).filter(|peer| peer.state() == v1::NodeState::Down);
         let mut facts = Facts {
             behind_nat: self.membership.view().is_some_and(|view| view.link.is_behind_nat()),
             sessions: sessions.map(|peer| (convert::id_bytes(peer.node), peer.endpoint)).collect(),
+            idle: peers.iter().filter(|peer| peer.idle).map(|peer| convert::id_bytes(peer.node)).collect(),
             down: down.map(|peer| peer.node_id.clone()).collect(),
             ..Default::default()
         };

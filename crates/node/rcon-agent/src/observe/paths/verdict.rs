@@ -19,6 +19,8 @@ pub struct Facts {
     pub behind_nat: bool,
     /// The peers with a WireGuard session or no need for one, and their endpoints.
     pub sessions: BTreeMap<Bytes, Option<SocketAddr>>,
+    /// Those of them that have no session, for lack of traffic.
+    pub idle: BTreeSet<Bytes>,
     /// What the two helper processes report: the paths of managed peers, the relays and the counters.
     pub helpers: v1::HostPaths,
     /// Why `rcond peer-paths` does not do its work.
@@ -131,6 +133,7 @@ impl Judge<'_> {
         // A session outlives its peer by minutes, and a loopback endpoint is useless without `rcond peer-paths`.
         let is_orphaned = |endpoint: &SocketAddr| endpoint.ip().is_loopback() && is_managed(self.own, peer);
         match session.filter(|endpoint| peer.state() != v1::NodeState::Down && !endpoint.as_ref().is_some_and(is_orphaned)) {
+            Some(_) if self.facts.idle.contains(&peer.node_id) => v1::PeerPath { kind: Kind::Idle.into(), ..Default::default() },
             Some(endpoint) => {
                 let address = endpoint.map(|endpoint| endpoint.to_string()).unwrap_or_default();
                 v1::PeerPath { kind: Kind::Direct.into(), address, ..Default::default() }
@@ -280,6 +283,12 @@ mod tests {
         assert_eq!(outcome(&set, &without).1, [Cause::FeatureLevel]);
         set.peers[0].state = v1::NodeState::Down.into();
         assert_eq!(outcome(&set, &with_session), ("none".to_owned(), vec![]), "that it is down is reported elsewhere");
+    }
+
+    #[test]
+    fn an_idle_peer_is_neither_direct_nor_missing() {
+        let facts = Facts { sessions: [(id(3), None)].into(), idle: [id(3)].into(), ..Default::default() };
+        assert_eq!(outcome(&assignments(true), &facts), ("idle".to_owned(), vec![]));
     }
 
     #[test]
