@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use hyper::{HeaderMap, header::LINK};
 use instant_acme::{CertificateIdentifier, Identifier, NewOrder, OrderStatus};
@@ -11,6 +11,7 @@ use rcon_proto::v1;
 use rustls::RootCertStore;
 use serde::Deserialize;
 use time::OffsetDateTime;
+use tokio::sync::Mutex;
 
 use crate::{
     AcmeError, Consequence, ExternalAccount, Order,
@@ -24,6 +25,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Ca {
     http: Http,
+    /// Held while an order is created: Pebble can deadlock on two at a time.
+    creating: Arc<Mutex<()>>,
     directory: String,
     /// Empty for the CA's default.
     profile: String,
@@ -66,6 +69,7 @@ impl Ca {
         }
         Ok(Self {
             http: Http::new(roots)?,
+            creating: Arc::default(),
             directory: settings.directory().to_owned(),
             profile: settings.acme_profile.clone(),
             external: None,
@@ -116,6 +120,7 @@ impl Account {
     pub async fn new_order(&self, host: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
         self.check_profile()?;
         let (account, http) = self.recording().await?;
+        let _creating = self.ca.creating.lock().await;
         let identifiers = [Identifier::Dns(host.to_owned())];
         let request = || match self.ca.profile.as_str() {
             "" => NewOrder::new(&identifiers),
@@ -187,7 +192,9 @@ impl Account {
             status: OrderStatus,
             identifiers: Vec<Identifier>,
         }
-        let (account, http) = self.recording().await?;
+        // This reads the orders of other hosts, and Pebble can deadlock when two requests read one order.
+        let http = self.ca.http.recording().exclusive();
+        let account = self.ca.open(http.clone(), &self.stored).await?;
         // `instant-acme` signs a request for any URL as for an order; the response is read from the recording.
         let fetch = |url: String| {
             let (account, http) = (account.clone(), http.clone());

@@ -32,6 +32,7 @@ type Recorded = Arc<Mutex<(HeaderMap, Bytes)>>;
 pub(crate) struct Http {
     client: Client,
     permits: Arc<Semaphore>,
+    is_exclusive: bool,
     last_response: Option<Recorded>,
 }
 
@@ -40,12 +41,17 @@ impl Http {
     pub(crate) fn new(roots: RootCertStore) -> Result<Self, AcmeError> {
         let builder = tls(roots).map(builder).map_err(|error| AcmeError::unavailable(&error.to_string()))?;
         let client = builder.https_only(true).timeout(CA_REQUEST).build().map_err(|error| AcmeError::unavailable(&root_cause(&error)))?;
-        Ok(Self { client, permits: Arc::new(Semaphore::new(CA_REQUESTS)), last_response: None })
+        Ok(Self { client, permits: Arc::new(Semaphore::new(CA_REQUESTS)), is_exclusive: false, last_response: None })
     }
 
     /// A client for one sequence of requests, whose clones remember the last response.
     pub(crate) fn recording(&self) -> Self {
         Self { last_response: Some(Recorded::default()), ..self.clone() }
+    }
+
+    /// A client whose requests overlap with no others.
+    pub(crate) fn exclusive(self) -> Self {
+        Self { is_exclusive: true, ..self }
     }
 
     pub(crate) fn last_response(&self) -> (HeaderMap, Bytes) {
@@ -68,7 +74,7 @@ impl Http {
         body: Vec<u8>,
     ) -> Result<Response<Bytes>, AcmeError> {
         let failed = |error: reqwest::Error| AcmeError::unavailable(&root_cause(&error));
-        let _permit = self.permits.acquire().await;
+        let _permit = self.permits.acquire_many(if self.is_exclusive { CA_REQUESTS as u32 } else { 1 }).await;
         let mut response = self.client.request(method, url).headers(headers).body(body).send().await.map_err(failed)?;
         let body = read_body(&mut response, CA_RESPONSE_BYTES).await.map_err(failed)?;
         let body = Bytes::from(body.ok_or_else(|| AcmeError::unavailable("its response is too large"))?);

@@ -66,6 +66,13 @@ async fn answer(request: Request<Incoming>, base: String, seen: Orders) -> Resul
         response.headers_mut().unwrap().insert("retry-after", if path == "/slow" { "1" } else { "0" }.parse().unwrap());
         seen.lock().unwrap().push(Value::Null);
     }
+    if payload["identifiers"][0]["value"] == "slow.test" {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        seen.lock().unwrap().push(json!("answered"));
+    }
+    if path == "/list" {
+        seen.lock().unwrap().push(json!("listed"));
+    }
     let count = seen.lock().unwrap().len();
     let (status, body) = match path.as_str() {
         "/slow" => (200, order("shop.test", if count == 1 { "processing" } else { "invalid" })),
@@ -132,6 +139,16 @@ async fn a_lost_order_is_found_in_the_accounts_list() {
     assert!(found.url().ends_with("/open"));
     assert!(account.find_order("other.test", &BTreeSet::new()).await.unwrap().is_none());
     assert!(account.find_order("shop.test", &BTreeSet::from([found.url().to_owned()])).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn no_order_is_created_or_listed_while_another_is_being_created() {
+    let (settings, seen) = start().await;
+    let (account, known) = (account(&settings).await, BTreeSet::new());
+    let create = || Box::pin(account.new_order("slow.test", None));
+    tokio::try_join!(create(), create(), create(), Box::pin(account.find_order("other.test", &known))).unwrap();
+    let seen = seen.lock().unwrap();
+    assert_eq!(seen.windows(2).filter(|pair| pair[0].is_object() && pair[1] == "answered").count(), 3, "{seen:?}");
 }
 
 #[tokio::test]
