@@ -45,7 +45,7 @@ pub async fn run(args: Args, agent: &Agent, endpoint: &Endpoint) -> Outcome {
     let (ports, target) = port_forward::parse(&words)?;
     let mut listeners = Vec::new();
     for port in ports {
-        listeners.extend(listen::on_loopback(port.local).await?.into_iter().map(|(address, listener)| (address, listener, port.remote)));
+        listeners.extend(listen::on_loopback(port.local)?.into_iter().map(|(address, listener)| (address, listener, port.remote)));
     }
     // A wrong target fails here, and ssh asks for its password before an address is printed.
     let destination = Box::pin(Destination::find(agent, endpoint, target)).await?;
@@ -81,8 +81,6 @@ async fn serve(client: io::Result<TcpStream>, port: u16, destination: &Destinati
 }
 
 async fn carry(client: TcpStream, port: u16, destination: &Destination) -> Result<(), Report> {
-    // Without that, a refusal would look like a server that has answered nothing.
-    forward::reset_on_close(&client, true);
     let (incoming, outgoing) = destination.connect(port).await?;
     let carried = forward::carry(client, incoming, outgoing).await;
     carried.map_err(|status| {
