@@ -21,7 +21,7 @@ use rcon_rpc::{
 };
 use rcon_types::NodeId;
 use tokio::sync::mpsc;
-use tokio_stream::{Stream, wrappers::ReceiverStream};
+use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
 
 use crate::{
     assignments,
@@ -62,12 +62,12 @@ impl NodeSessionHandler for SessionService {
             Err(status) if self.gate.is_removed(&request) => {
                 // The queue is new and holds both.
                 for last in [Ok(removed()), Err(status)] {
-                    let _ = sender.try_send(last);
+                    let _ = sender.try_send(Box::new(last));
                 }
             }
             Err(status) => return Err(status),
         }
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|message| *message))))
     }
 
     async fn attach(&self, request: Request<v1::AttachRequest>) -> Result<Response<v1::AttachResponse>, Status> {

@@ -34,8 +34,9 @@ use crate::{
     throttle::{Throttle, WorkPermit},
 };
 
-/// A message down, or the status with which the stream ends.
-type Message = Result<v1::SessionDown, Status>;
+/// A message down, or the status with which the stream ends. It is boxed because a channel allocates slots in blocks of 32, whatever its
+/// bound, and a `SessionDown` has over a kilobyte.
+type Message = Box<Result<v1::SessionDown, Status>>;
 
 /// Who opens a session.
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>, visitor: Visitor, mut up: Streaming
     let Err(failure) = serve(&shared, visitor, &mut up, &down).await else { return };
     tracing::debug!(node = %visitor.node, %failure, "a session ended");
     // A node that does not even take this has gone.
-    let _ = timeout(BEAT, down.send(Err(refused(failure)))).await;
+    let _ = timeout(BEAT, down.send(Box::new(Err(refused(failure))))).await;
 }
 
 async fn serve(
@@ -214,7 +215,7 @@ impl Session<'_> {
 
     fn flush(&mut self, permit: Permit<'_, Message>) -> Result<(), Failure> {
         if let Some(piece) = self.pieces.pop_front() {
-            permit.send(Ok(piece));
+            permit.send(Box::new(Ok(piece)));
             return Ok(());
         }
         self.dirty = false;
@@ -237,7 +238,7 @@ impl Session<'_> {
         self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
         let mut pieces = next.map(pieces::cut).unwrap_or_default();
         if let Some(first) = pieces.pop_front() {
-            permit.send(Ok(first));
+            permit.send(Box::new(Ok(first)));
         }
         self.pieces.append(&mut pieces);
         self.release_state();
@@ -248,7 +249,7 @@ impl Session<'_> {
     /// Ends the session of a node that the state does not have.
     fn refuse(&self, state: &State, permit: Permit<'_, Message>) -> Result<(), Failure> {
         if state.is_tombstoned(self.node) {
-            permit.send(Ok(removed()));
+            permit.send(Box::new(Ok(removed())));
             return Err(
                 Failure::new(FailureKind::PermissionDenied, "this node was removed from the cluster").hint("join again with a token")
             );
@@ -278,7 +279,7 @@ impl Session<'_> {
         };
         let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.
-        let _ = down.try_send(Ok(alive));
+        let _ = down.try_send(Box::new(Ok(alive)));
     }
 
     /// Brings what the node says of itself into the state, where the state says otherwise.
