@@ -34,7 +34,8 @@ pub const MAX_ADDRESSES_TRIED: usize = 4;
 /// How long a client may take for its TLS handshake: by then it has given up itself.
 pub const HANDSHAKE_TIMEOUT: Duration = CONNECT_TIMEOUT;
 /// How many clients may be in their handshake at a moment; for one more, whoever has the most loses the oldest.
-pub const MAX_HANDSHAKES: usize = 128;
+/// The nodes of a lost manager come in a burst, and each that is dropped wastes a signature and backs off. See [`max_handshakes`].
+pub const MAX_HANDSHAKES: usize = 1024;
 /// How many clients without a certificate (joiners) may be connected at a moment; shared in the same way.
 pub const MAX_ANONYMOUS: usize = 64;
 /// How long a client without a valid certificate may stay.
@@ -85,6 +86,15 @@ pub const MAX_DETAIL_BYTES: usize = 8 * 1024;
 /// [`MAX_LOCAL`], or a quarter of this process's limit of open files if that is less: clients must not use up its descriptors.
 #[must_use]
 pub fn max_local() -> usize {
-    let open_files = getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(soft, _)| usize::try_from(soft).ok());
-    open_files.map_or(MAX_LOCAL, |open_files| MAX_LOCAL.min(open_files / 4))
+    MAX_LOCAL.min(open_files() / 4)
+}
+
+/// [`MAX_HANDSHAKES`], or an eighth of this process's limit of open files if that is less.
+#[must_use]
+pub fn max_handshakes() -> usize {
+    (open_files() / 8).clamp(1, MAX_HANDSHAKES)
+}
+
+fn open_files() -> usize {
+    getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(soft, _)| usize::try_from(soft).ok()).unwrap_or(usize::MAX)
 }

@@ -2,6 +2,7 @@
 
 use std::{future::Future, io, net::SocketAddr, path::PathBuf, sync::Arc, time::SystemTime};
 
+use nix::sys::socket::{Backlog, listen};
 use rcon_identity::{Identity, PeerIdentity, certificate::Validity};
 use thiserror::Error;
 use tokio::{
@@ -84,7 +85,7 @@ fn serve_boxed<'a>(
         acceptor: TlsAcceptor::from(identity.server_config()),
         ending: service.ending(),
         accepted,
-        handshakes: Places::new(limits::MAX_HANDSHAKES),
+        handshakes: Places::new(limits::max_handshakes()),
         anonymous: Places::new(limits::MAX_ANONYMOUS),
     });
     service.run(Box::pin(accept(listener, passed, door)), shutdown)
@@ -100,12 +101,18 @@ struct Door {
 }
 
 async fn accept(listener: TcpListener, mut passed: mpsc::Receiver<(TcpStream, SocketAddr)>, door: Arc<Door>) {
+    let most = limits::max_handshakes();
+    // A burst overflows the default backlog of 128, and each client that waits then opens further connections.
+    let backlog = i32::try_from(limits::MAX_HANDSHAKES).ok().and_then(|length| Backlog::new(length).ok()).unwrap_or(Backlog::MAXCONN);
+    if let Err(error) = listen(&listener, backlog) {
+        tracing::debug!(%error, "could not raise the listen backlog");
+    }
     // Dropping the set, when the server ends, ends the handshakes.
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}
         // Whoever lost their place is about to end; nobody else is waited for.
-        while tasks.len() >= 2 * limits::MAX_HANDSHAKES {
+        while tasks.len() >= 2 * most {
             tasks.join_next().await;
         }
         let next = tokio::select! {

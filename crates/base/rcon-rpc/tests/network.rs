@@ -182,20 +182,21 @@ async fn from_a_stranger(server: &Address) -> std::io::Result<TcpStream> {
 async fn a_stranger_with_hundreds_of_silent_connections_keeps_no_member_out() {
     let cluster = Cluster::new(1);
     let server = Running::start(cluster.member(1, Role::Manager), Echo::default().routes()).await;
-    let mut strangers = JoinSet::new();
-    for _ in 0..300 {
-        let address = server.address.clone();
+    let (mut strangers, dropped) = (JoinSet::new(), Arc::new(tokio::sync::Notify::new()));
+    for _ in 0..rcon_rpc::limits::max_handshakes() + 200 {
+        let (address, dropped) = (server.address.clone(), Arc::clone(&dropped));
         strangers.spawn(async move {
             loop {
                 if let Ok(mut stream) = from_a_stranger(&address).await {
                     // Until the server has had enough.
                     let _ = stream.read(&mut [0]).await;
+                    dropped.notify_one();
                 }
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
     }
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    soon(dropped.notified()).await;
     let client = cluster.member(2, Role::Worker);
     for attempt in 0..10 {
         let since = Instant::now();
@@ -203,6 +204,29 @@ async fn a_stranger_with_hundreds_of_silent_connections_keeps_no_member_out() {
         assert_eq!(failure.kind, FailureKind::Conflict, "attempt {attempt}, {:?}: {failure}", since.elapsed());
     }
     strangers.shutdown().await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_burst_of_clients_does_not_displace_a_handshake_in_progress() {
+    const BURST: usize = 150;
+    const { assert!(rcon_rpc::limits::MAX_HANDSHAKES >= 2 * BURST) };
+    if rcon_rpc::limits::max_handshakes() < 2 * BURST {
+        return eprintln!("SKIPPED: the limit on open files is too low for a burst");
+    }
+    let cluster = Cluster::new(1);
+    let server = Running::start(cluster.member(1, Role::Manager), Echo::default().routes()).await;
+    let config = rcon_identity::joining_config(&cluster.0.token(JoinSecret::from_bytes([42; 16]))).unwrap();
+    let channel = rcon_rpc::connect(&server.address, &cluster.member(2, Role::Worker), None).unwrap();
+    let mut waiting = Vec::new();
+    for _ in 0..BURST {
+        waiting.push(from_a_stranger(&server.address).await.unwrap());
+    }
+    // Connections are accepted in order, so the server has taken all of them when this one is answered.
+    told(&renew(&channel).await);
+    let name = rcon_identity::rustls::pki_types::ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
+    tokio_rustls::TlsConnector::from(config).connect(name, waiting.swap_remove(0)).await.unwrap();
+    drop(waiting);
     server.stop().await;
 }
 
