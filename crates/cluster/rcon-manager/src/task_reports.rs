@@ -34,6 +34,16 @@ pub struct TaskReports {
     arrived: Notify,
 }
 
+/// Becomes an operation only when its batch is proposed: an operation is several times as large, and 100,000 reports may be waiting.
+#[derive(Debug, PartialEq)]
+struct Report(v1::TaskReport);
+
+impl From<Report> for v1::op::Op {
+    fn from(Report(report): Report) -> Self {
+        Self::ReportTask(report)
+    }
+}
+
 impl TaskReports {
     /// Takes what a node reports. It speaks for its own tasks alone.
     pub fn take(&self, state: &State, node: NodeId, reports: Vec<v1::TaskReport>) {
@@ -68,12 +78,12 @@ impl TaskReports {
         tasks.into_iter().filter_map(report).collect()
     }
 
-    /// The operations for the reports that are still news in `state`.
-    fn drain(&self, state: &State) -> Vec<v1::op::Op> {
+    /// The reports that are still news in `state`.
+    fn drain(&self, state: &State) -> Vec<Report> {
         let is_news =
             |id: TaskId, report: &v1::TaskReport| state.task(id).zip(report.status.as_ref()).is_some_and(|(task, new)| task.needs(new));
         let reports = std::mem::take(&mut *self.to_propose.locked());
-        reports.into_iter().filter(|(id, report)| is_news(*id, report)).map(|(_, report)| v1::op::Op::ReportTask(report)).collect()
+        reports.into_iter().filter(|(id, report)| is_news(*id, report)).map(|(_, report)| Report(report)).collect()
     }
 
     fn forget_outdated(&self, state: &State) {
@@ -154,7 +164,7 @@ mod tests {
         assert_eq!(reports.in_memory([task])[0].status, report(TaskState::Preparing)[0].status);
 
         reports.take(&fixture.state, own, report(TaskState::Running));
-        fixture.apply(reports.drain(&fixture.state));
+        fixture.apply(reports.drain(&fixture.state).into_iter().map(Into::into).collect());
         assert_eq!(fixture.state.task(task).unwrap().state(), TaskState::Running);
         reports.take(&fixture.state, own, report(TaskState::Running));
         reports.forget_outdated(&fixture.state);
