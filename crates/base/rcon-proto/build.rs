@@ -52,7 +52,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let levels = Levels::read(&root.join("rcon/v1/levels.txt"))?;
     fs::write(PathBuf::from(std::env::var("OUT_DIR")?).join("levels.rs"), table(&pool, &levels)?)?;
     let secret = SECRET.map(|name| format!(".rcon.v1.{name}"));
-    prost_build::Config::new().skip_debug(secret).bytes(["."]).btree_map(["."]).compile_fds(descriptors)?;
+    let mut config = prost_build::Config::new();
+    // A leader holds several copies of each task, most of them without these.
+    config.boxed(".rcon.v1.TaskStatus.listening").boxed(".rcon.v1.TaskOrigin.listen_wait");
+    config.skip_debug(secret).bytes(["."]).btree_map(["."]).compile_fds(descriptors)?;
     Ok(())
 }
 

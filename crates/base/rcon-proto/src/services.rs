@@ -116,7 +116,7 @@ impl v1::Task {
     /// Its TCP ports, if its node has reported them.
     #[must_use]
     pub fn listening(&self) -> Option<&v1::ListeningPorts> {
-        self.status.as_ref()?.listening.as_ref()
+        self.status.as_ref()?.listening.as_deref()
     }
 
     /// Whether it was stopped while it had requests. Its error is then a warning.
@@ -159,7 +159,7 @@ impl v1::Task {
             TaskState::Starting => self.state() < TaskState::Starting,
             TaskState::Running if self.state() < TaskState::Running || reported.local_restarts > restarts => true,
             TaskState::Running => {
-                let has_other_ports = reported.listening.is_some() && reported.listening.as_ref() != self.listening();
+                let has_other_ports = reported.listening.is_some() && reported.listening.as_deref() != self.listening();
                 let has_changed = has_other_ports || reported.withdrawn != self.is_withdrawn_by_node();
                 reported.local_restarts == restarts && has_changed && !self.is_meant_to_stop()
             }

@@ -98,7 +98,7 @@ impl<'a> SlotPlanner<'a> {
     pub fn create(&mut self, mut origin: v1::TaskOrigin) {
         origin.stop_first = !self.context.rollout.start_first;
         origin.stop_wait_ms = self.longest_stop_ms();
-        origin.listen_wait = self.listen_wait(origin.cause());
+        origin.listen_wait = self.listen_wait(origin.cause()).map(Box::new);
         let may_start = origin.start_after_ms <= self.context.clock.now_ms && self.is_clear_to_start(None);
         let desired = if may_start { self.goal() } else { TaskState::Ready };
         let sequence = self.tasks.last().map_or(0, |(_, task)| task.sequence) + 1;

@@ -104,7 +104,7 @@ impl Transition {
         for text in [&mut status.error, &mut status.hint] {
             text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
         }
-        status.listening.iter_mut().for_each(v1::ListeningPorts::truncate);
+        status.listening.iter_mut().for_each(|ports| ports.truncate());
         status.host_ports.truncate(MAX_SERVICE_PORTS);
         status.host_ports.retain(|port| port.protocol.len() <= "sctp".len() && port.address.len() <= size_of::<u128>());
         let mut task = v1::Task { status: Some(status), ..old.clone() };

@@ -138,7 +138,7 @@ impl<'a> Readiness<'a> {
         }
         // After the last route is removed, a report without missing ports clears the warning.
         status.listening =
-            (!self.awaited.is_empty() || !found.ports.is_empty() || self.assigned.task.listening().is_some()).then_some(found);
+            (!self.awaited.is_empty() || !found.ports.is_empty() || self.assigned.task.listening().is_some()).then(|| Box::new(found));
         status
     }
 }

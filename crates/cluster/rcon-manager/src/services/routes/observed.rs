@@ -90,7 +90,7 @@ pub(super) struct ClosedPorts<'a>(Vec<(&'a v1::Template, &'a v1::ListeningPorts)
 impl<'a> ClosedPorts<'a> {
     pub(super) fn of(state: &'a State, id: ServiceId) -> Self {
         let tasks = state.tasks_of_service(id).filter_map(|(_, task)| {
-            let ports = task.status.as_ref()?.listening.as_ref().filter(|ports| !ports.missing.is_empty() && task.is_serving())?;
+            let ports = task.listening().filter(|ports| !ports.missing.is_empty() && task.is_serving())?;
             state.node(task.node()?).filter(|node| node.state() != v1::NodeState::Down)?;
             Some((state.template_of(task)?, ports))
         });

@@ -245,7 +245,7 @@ fn a_route_has_the_state_of_its_worst_problem_until_the_cause_ends() {
     let tasks = [1, 2].map(|slot| fixture.run_task(web, slot, node));
     let listens = |task: TaskId, port: u32| {
         let missing = if port == 3000 { Vec::new() } else { vec![3000] };
-        let listening = Some(v1::ListeningPorts { ports: vec![port], missing, ..Default::default() });
+        let listening = Some(v1::ListeningPorts { ports: vec![port], missing, ..Default::default() }.into());
         let status = Some(v1::TaskStatus { state: v1::TaskState::Running.into(), listening, ..Default::default() });
         Op::ReportTask(v1::TaskReport { task_id: convert::id_bytes(task), node_id: convert::id_bytes(node), status })
     };

@@ -115,7 +115,7 @@ fn without_a_health_check_a_task_is_starting_until_it_listens_or_its_time_is_ove
 /// With a route to port 80, for which the leader allows 30 s.
 fn routed(case: Case, required_ports: &[u32], age_s: u64) -> Case {
     let listen_wait =
-        Some(v1::ListenWait { timeout_ms: 30_000, ports: vec![80], required_ports: required_ports.to_vec(), ..Default::default() });
+        Some(v1::ListenWait { timeout_ms: 30_000, ports: vec![80], required_ports: required_ports.to_vec(), ..Default::default() }.into());
     case.with(|case| {
         case.routes = vec![v1::Route { port: 80, ..Default::default() }];
         case.task.origin = Some(v1::TaskOrigin { listen_wait, ..Default::default() });
@@ -148,7 +148,7 @@ fn a_task_that_only_awaits_a_port_is_logged_once() {
 #[test]
 fn an_internal_task_awaits_inherited_ports_for_a_limited_time() {
     let status = |inherited: &[u32], port, age_s| {
-        let listen_wait = Some(v1::ListenWait { timeout_ms: 60_000, inherited_ports: inherited.to_vec(), ..Default::default() });
+        let listen_wait = Some(v1::ListenWait { timeout_ms: 60_000, inherited_ports: inherited.to_vec(), ..Default::default() }.into());
         let case = on_overlay(routed(assigned(Some(RUNNING)), &[], age_s)).sockets(port, 0).with(|case| case.routes.clear());
         case.with(|case| case.task.origin.as_mut().unwrap().listen_wait = listen_wait).step().status.unwrap()
     };
