@@ -196,6 +196,7 @@ interface Peer {
   dropped: number;
   path: string | null;
   behindNat: boolean;
+  silent: boolean;
   missing: Record<string, string | undefined>;
 }
 

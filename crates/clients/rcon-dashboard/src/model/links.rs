@@ -54,6 +54,8 @@ pub struct Peer {
     path: Option<String>,
     /// Whether the other node is behind NAT, so that it may have no round-trip time.
     behind_nat: bool,
+    /// Whether it has no path, or was probed and did not answer.
+    silent: bool,
     /// The shared networks on which the two have no path, and why.
     missing: BTreeMap<String, String>,
 }
@@ -66,7 +68,9 @@ impl NodeTraffic {
             let earlier = earlier.filter(|_| peer.handshake_age_ms.is_some());
             let path = now.paths.iter().flat_map(|paths| &paths.peers).find(|path| path.node_id == peer.node_id);
             let missing = now.paths.iter().flat_map(|paths| &paths.missing).filter(|missing| missing.to == peer.hostname);
+            let is_unanswered = peer.rtt_us.is_none() && !peer.behind_nat && !peer.probe_skipped;
             Peer {
+                silent: is_unanswered || path.is_some_and(|path| path.kind() == v1::peer_path::Kind::None),
                 behind_nat: peer.behind_nat,
                 path: path.map(v1::PeerPath::label),
                 missing: missing.flat_map(|missing| missing.networks.iter().map(|name| (name.clone(), missing.reason.clone()))).collect(),
@@ -124,6 +128,21 @@ mod tests {
         let traffic = NodeTraffic::new(None, &v1::HostTraffic { paths, ..sample(1, 1, None) });
         assert_eq!(traffic.peers[0].path.as_deref(), Some("relay h1 (udp)"));
         assert!(traffic.peers[0].missing["plain"].contains("never relayed"));
+    }
+
+    #[test]
+    fn a_peer_is_silent_only_if_it_was_probed_or_has_no_path() {
+        use v1::peer_path::Kind;
+        let is_silent = |kind: Kind, rtt_us, probe_skipped| {
+            let paths = Some(v1::HostPaths { peers: vec![v1::PeerPath { kind: kind.into(), ..Default::default() }], ..Default::default() });
+            let peers = vec![v1::PeerTraffic { rtt_us, probe_skipped, ..Default::default() }];
+            NodeTraffic::new(None, &v1::HostTraffic { paths, peers, ..Default::default() }).peers[0].silent
+        };
+        assert!(is_silent(Kind::Idle, None, false));
+        assert!(is_silent(Kind::None, None, true));
+        assert!(is_silent(Kind::None, Some(300), false));
+        assert!(!is_silent(Kind::Idle, None, true));
+        assert!(!is_silent(Kind::Direct, Some(300), false));
     }
 
     #[test]

@@ -69,8 +69,7 @@ export function linksOf(cluster, sampled, network) {
       // A peer without networks shares only the routing mesh, which is encrypted.
       if (!to || (network && shared.length === 0)) continue;
       const reasons = shared.flatMap((name) => peer.missing[name] ?? []);
-      const isSilent = peer.path === "none" || (peer.rttUs === null && !peer.behindNat);
-      const broken = to.down || isSilent || (shared.length > 0 && reasons.length === shared.length);
+      const broken = to.down || peer.silent || (shared.length > 0 && reasons.length === shared.length);
       // Behind NAT, perhaps only one of the two can measure the round-trip time.
       if (links.has(key) && (!links.get(key)?.broken || broken)) continue;
       const sealed = shared.filter((name) => encrypted.has(name)).length;

@@ -117,6 +117,7 @@ impl Figures {
                     handshake_age_ms: shaken.map(|at| now.saturating_sub(at)),
                     path_mtu: tunnel.and_then(|tunnel| tunnel.path_mtu),
                     behind_nat: peer.behind_nat,
+                    probe_skipped: !asked,
                     rtt_us: if asked { round_trip(set, peer).await } else { None },
                 }
             }
