@@ -162,6 +162,10 @@ impl TunnelError {
             Self::Tap { source, .. } if matches!(source.raw_os_error(), Some(libc::ENOENT | libc::ENODEV)) => {
                 Some("this kernel has no TUN/TAP; load it with `modprobe tun`".to_owned())
             }
+            Self::Stale { .. } => Some(
+                "if this lasts while the node is connected to a manager, delete `tunnel/tables.*` in its data directory and kill `rcond tunnel`, which rcond then restarts"
+                    .to_owned(),
+            ),
             Self::Namespace { .. } => Some("rcond creates it; restart `rcond`".to_owned()),
             Self::Version { .. } => Some("`rcond` and `rcond tunnel` have different versions; restart the tunnel".to_owned()),
             _ => None,
