@@ -51,6 +51,12 @@ impl InspectFormat {
     pub fn given(&self) -> Option<&str> {
         self.format.as_deref().filter(|format| !format.is_empty())
     }
+
+    /// Refuses a malformed template, for a command that takes a while until it prints.
+    pub fn check(&self) -> Result<(), Report> {
+        self.given().map(Template::parse).transpose()?;
+        Ok(())
+    }
 }
 
 /// A column of a table: its heading, and the key of the row's JSON object it shows.

@@ -4,7 +4,7 @@ use futures::{StreamExt, future::join_all, stream};
 use rcon_proto::v1::{self, open_probe_request::Target, peer_path::Kind};
 use rcon_provision::{Cluster, Host, Node, Pair, Path, RelayLink, Request, Topology, TrafficTest};
 use rcon_rpc::v1::diagnosis_client::DiagnosisClient;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::Failure;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -13,10 +13,7 @@ use super::{
     session::Session,
     survey::{Managers, retry},
 };
-use crate::{
-    connect::answer,
-    verb::network::probe::{ProbeTarget, network_spec, remove_networks},
-};
+use crate::verb::network::probe::{ProbeTarget, create_network, network_name, remove_networks};
 
 /// The members to test.
 pub struct Tester<'a> {
@@ -32,11 +29,8 @@ type Targets = [Option<ProbeTarget>];
 impl Tester<'_> {
     /// Returns the measurements, and the cluster as it was at their end: a new node may only just have found that it is behind NAT.
     pub async fn run(&self, cluster: &Cluster) -> Result<(TrafficTest, Cluster), Failure> {
-        let remove =
-            async || retry(limits::ELECTION, async || self.managers.ask(async |manager| remove_networks(manager).await).await).await;
-        remove().await?;
         let tested = Box::pin(self.on_networks(cluster)).await;
-        let removed = remove().await;
+        let removed = retry(limits::ELECTION, async || self.managers.ask(async |manager| remove_networks(manager).await).await).await;
         let mut test = tested?;
         removed.map_err(|failure| failure.during("could not remove the networks of the traffic test"))?;
         let cluster = retry(limits::ELECTION, async || self.managers.cluster().await).await?;
@@ -69,14 +63,8 @@ impl Tester<'_> {
 
     /// Creates a network, and attaches the hosts that `select` accepts.
     async fn join(&self, encrypted: bool, select: &dyn Fn(usize) -> bool) -> Result<Vec<Opened>, Failure> {
-        let spec = network_spec(encrypted);
-        let name = spec.name.clone();
-        let request = v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() };
-        let create = async || match self.managers.ask(async |manager| answer(manager.control().create_network(request.clone())).await).await
-        {
-            Err(failure) if failure.kind != FailureKind::AlreadyExists => Err(failure),
-            _ => Ok(()),
-        };
+        let name = network_name(encrypted);
+        let create = async || self.managers.ask(async |manager| create_network(manager, encrypted).await).await;
         retry(limits::ELECTION, create).await.map_err(|failure| failure.during("could not create a network for the traffic test"))?;
         Ok(open_all(self.sessions, |at| select(at).then(|| Target::Network(name.clone()))).await)
     }
