@@ -101,6 +101,11 @@ impl Cluster {
         Rconctl { lab: &self.lab, host, secrecy: &self.secrecy }
     }
 
+    /// Adds the overlays that this manager has now to the check for cleartext. Those made through [`Self::rconctl`] are in it already.
+    pub fn watch_overlays(&self, manager: &str) {
+        self.secrecy.learn_overlays(&self.rconctl(manager));
+    }
+
     /// The network namespace of the running container with this id, as the machine sees it.
     pub fn network_of(&self, host: &str, id: &str) -> std::path::PathBuf {
         let init = self.lab.status().unwrap().hosts.into_iter().find(|known| known.name == host).unwrap().pid.unwrap();
@@ -186,7 +191,11 @@ impl Drop for Cluster {
         for (log, host) in &telling {
             eprintln!("== rcond on {host}:\n{log}");
         }
-        self.secrecy.learn_remaining(&self.rconctl("h1"));
+        for host in self.lab.status().into_iter().flat_map(|status| status.hosts) {
+            if self.secrecy.learn_remaining(&self.rconctl(&host.name)) {
+                break;
+            }
+        }
         let kept = self.secrecy.end();
         if let Err(error) = Lab::down(self.lab.name()) {
             eprintln!("the lab did not go: {}", chain(&error));

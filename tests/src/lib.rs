@@ -33,6 +33,7 @@ pub use older::older_build;
 pub use programs::{Programs, bind_program};
 pub use rconctl::{Node, Rconctl};
 pub use readme::commands;
+pub use secrecy::assert_stacks_are_encrypted;
 pub use seeds::seeds;
 pub use services::Task;
 pub use sshd::Laptop;

@@ -116,8 +116,8 @@ fn the_guides_for_one_node_work() {
 fn every_page_with_marked_blocks_is_run() {
     let has_steps = |page: &&str| !script::steps(&read(page)).is_empty();
     let pages = files("docs", "md");
-    let walkthrough = ["docs/clusters.md", "docs/monitoring.md"];
-    let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps).filter(|page| !walkthrough.contains(page));
+    let elsewhere = ["docs/clusters.md", "docs/monitoring.md", "docs/upgrading.md", super::moving::PAGE];
+    let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps).filter(|page| !elsewhere.contains(page));
     let forgotten: Vec<&str> = marked
         .filter(|page| {
             !FOR_ONE_NODE.contains(page)

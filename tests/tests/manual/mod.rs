@@ -7,8 +7,9 @@ mod cluster_backups;
 mod database;
 mod guides;
 mod links;
+mod moving;
 mod reference;
-mod script;
+pub mod script;
 mod vocabulary;
 
 use std::{

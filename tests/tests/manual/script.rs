@@ -51,7 +51,7 @@ pub fn steps(page: &str) -> Vec<Step<'_>> {
                         let line = command[0].strip_prefix("$ ").expect("a transcript begins with a command");
                         steps.push(Step::Run { host: mark, line, expect: None, shown: command[1..].to_vec() });
                     }
-                } else if mark.strip_prefix('h').is_some_and(|number| number.parse::<u8>().is_ok()) {
+                } else if is_host(mark) {
                     steps.extend(block.iter().map(|&line| Step::Run { host: mark, line, expect: None, shown: Vec::new() }));
                 }
             }
@@ -63,6 +63,10 @@ pub fn steps(page: &str) -> Vec<Step<'_>> {
         }
     }
     steps
+}
+
+fn is_host(mark: &str) -> bool {
+    mark.strip_prefix('h').is_some_and(|number| number.parse::<u8>().is_ok())
 }
 
 /// Runs the steps of a page. All hosts share the lab's directory as their working directory.
@@ -99,6 +103,9 @@ pub fn run_with(cluster: &Cluster, page: &str, directory: &Path, execute: impl F
                     }),
                 };
                 eprintln!("{output}");
+                if ["stack deploy ", "network create "].iter().any(|verb| line.contains(verb)) {
+                    cluster.watch_overlays(if is_host(host) { host } else { "h1" });
+                }
                 if let Some(printed) = output.split_whitespace().find(|word| word.starts_with("RCTKN-1-")) {
                     printed.clone_into(&mut token);
                 }
@@ -114,6 +121,18 @@ fn as_in_transcript(line: &str, shown: &[&str]) -> String {
     }
     let negation = if shown.iter().any(|text| text.starts_with("error: ")) { "!" } else { "" };
     format!(r#"if {negation} output=$(exec 2>&1; {line}); then printf %s "$output"; else printf %s "$output" >&2; false; fi"#)
+}
+
+/// Asserts that `output` has the lines that a page shows below `command`.
+#[track_caller]
+pub fn assert_shown(page: &str, command: &str, output: &str) {
+    let text = super::read(page).replace("192.0.2.", "10.99.0.");
+    let shown = steps(&text).into_iter().find_map(|step| match step {
+        Step::Run { line, shown, .. } if line == command => Some(shown),
+        _ => None,
+    });
+    let shown = shown.unwrap_or_else(|| panic!("{page} does not have `{command}`"));
+    assert!(shows(&shown, output), "{page} shows {shown:#?}, but the output is:\n{output}");
 }
 
 /// Whether each shown line is a line of the output. `…` stands for any text, and a word with a digit, such as an id, for any word.

@@ -4,9 +4,10 @@ use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, ensure};
 use rcon_lab::{Binaries, Lab, Load, Pebble, Workload, debian, rootfs};
-use rcon_tests::{Debian, Laptop, commands, eventually_within, machine_can, older_build};
+use rcon_tests::{Debian, Laptop, assert_stacks_are_encrypted, commands, eventually_within, machine_can, older_build};
 
 use super::{REPOSITORY, import_image, package};
+use crate::manual::script::assert_shown;
 
 /// A command copies and installs a debug build on three hosts in turn, which takes minutes on a starved machine.
 pub const DEADLINE: Duration = Duration::from_secs(1500);
@@ -176,6 +177,7 @@ fn a_locked_cluster_of_the_last_release_is_upgraded_under_load_and_a_failure_sto
     assert!(report.failed == 0 && report.succeeded > 0, "{report:#?}");
     let steps: Vec<&str> = output.lines().filter_map(|line| line.split(' ').nth(1)).take(6).collect();
     assert_eq!(steps, ["upgrade", "wait"].repeat(3), "{output}");
+    assert_shown("docs/upgrading.md", &format!("rconctl swarm provision {ALL}"), &output);
     assert_eq!(tasks(), before);
     assert_eq!(on_all(&debian, "rconctl info --format '{{.Swarm.LocalNodeState}}'"), ["active"; 3]);
 
@@ -249,9 +251,15 @@ pub fn three_commands<'a>(debian: &'a Debian, last: &str) -> Option<Laptop<'a>> 
         debian.run(&host.name, &format!("echo '{}' >/etc/resolv.conf", laptop.run("cat /etc/resolv.conf").unwrap())).unwrap();
     }
     laptop.run(&format!("cp -r {REPOSITORY}/deploy . && {}", block("docs/getting-started.md", "prepare").join(" && "))).unwrap();
-    let run = |line: &str| eprintln!("$ {line}\n{}", laptop.run_within(&format!("cd deploy/shop && {line}"), DEADLINE).unwrap());
+    let run = |shown: &str, line: &str| {
+        let output = laptop.run_within(&format!("cd deploy/shop && {line}"), DEADLINE).unwrap();
+        eprintln!("$ {line}\n{output}");
+        if hosts.len() == HOSTS.len() {
+            assert_shown("README.md", shown, &output);
+        }
+    };
 
-    run(&cluster.replace("root@10.99.0.13", last));
+    run(cluster, &cluster.replace("root@10.99.0.13", last));
     // The lab has no Docker Hub, so h1 gets the base images. The lab's own commands reach its daemon through this link.
     debian.lab.run("h1", &["sh", "-c", "ln -s /proc/$(pgrep -o -x systemd)/root/run/rcond /run/rcond"]).unwrap().success().unwrap();
     for (image, (server, tag)) in images.iter().zip(servers) {
@@ -261,17 +269,21 @@ pub fn three_commands<'a>(debian: &'a Debian, last: &str) -> Option<Laptop<'a>> 
     for host in hosts.iter().filter(|host| host.name == "h1" || host.netns.is_none()) {
         import_own_busybox(&debian.lab, &host.name, "busybox:1.37");
     }
-    run(&acme.replace("--acme-email ops@example.org", &pebble.flags()));
-    run(deploy);
+    run(acme, &acme.replace("--acme-email ops@example.org", &pebble.flags()));
 
-    for address in addresses {
-        let curl = format!("curl -fsS -m 20 --cacert {} --connect-to ::{address}: https://shop.example.org/", pebble.root_file().display());
-        eventually_within(DEADLINE, &format!("the shop answers at {address}"), || {
-            let page = laptop.run(&format!("{curl} || {{ rconctl route ls; rconctl stack ps --no-trunc shop; }}"))?;
-            ensure!(page == "Welcome to the shop. Orders so far: 0", "{page}");
-            Ok(())
-        });
-    }
+    assert_stacks_are_encrypted(&debian.lab, "h1", || {
+        // The reader has a terminal, at which a deploy waits without the flag.
+        run(deploy, &format!("{deploy} --detach=false"));
+        for address in addresses {
+            let curl =
+                format!("curl -fsS -m 20 --cacert {} --connect-to ::{address}: https://shop.example.org/", pebble.root_file().display());
+            eventually_within(DEADLINE, &format!("the shop answers at {address}"), || {
+                let page = laptop.run(&format!("{curl} || {{ rconctl route ls; rconctl stack ps --no-trunc shop; }}"))?;
+                ensure!(page == "Welcome to the shop. Orders so far: 0", "{page}");
+                Ok(())
+            });
+        }
+    });
     assert_eq!(pebble.orders(), 1);
     Some(laptop)
 }
