@@ -4,7 +4,7 @@
 #
 # The tarball holds the same files but for /etc, from the root of the file system: `tar -C / --no-same-owner -xzf rcon-….tar.gz` installs it.
 #
-# `rconctl swarm provision` runs this on hosts that may lack binutils (RCON_STRIP=true) and dpkg. It carries a copy of each file that is read here.
+# `rconctl swarm provision` runs this on hosts that may lack binutils (RCON_STRIP=true) and dpkg. It carries a copy of each file that is required here.
 #
 # For programs of another architecture, RCON_ARCH is Debian's name of it, RCON_MACHINE that of `uname -m`, and RCON_EMULATOR runs them.
 # RCON_LICENSES names a file that also has the licences of the dependencies.
@@ -37,6 +37,10 @@ put 644 "$here/systemd/unmanaged.network" usr/lib/systemd/network/05-rcon.networ
 put 644 "$here/network-manager.conf" usr/lib/NetworkManager/conf.d/60-rcon.conf
 put 644 "$here/rcond.toml" usr/share/doc/rcon/rcond.toml
 put 644 "$here/README.md" usr/share/doc/rcon/README.md
+# Provisioning does not carry the manual.
+for page in "$here"/../docs/*.md "$here"/../docs/*/*.md "$here"/../docs/*.png; do
+    [ ! -f "$page" ] || put 644 "$page" "usr/share/doc/rcon/${page#"$here"/../}"
+done
 put 644 "${RCON_LICENSES:-$here/../LICENSE}" usr/share/doc/rcon/copyright
 put 644 "$here/needrestart.conf" usr/share/rcon/needrestart.conf
 echo "$version" >"$root/usr/share/rcon/version"

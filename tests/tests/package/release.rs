@@ -28,6 +28,7 @@ fn a_release_is_reproducible_and_installs_the_client_and_a_host_unless_it_is_dam
     assert!(shell.status().unwrap().success());
     run("diff -r www/good www/damaged && cd www/good && sha256sum -c SHA256SUMS");
     run("dpkg -x www/good/*.deb tree && cmp tree/usr/share/doc/rcon/copyright www/good/LICENSES.txt");
+    run("cd tree/usr/share/doc/rcon/docs && test -s one-server.md && test -s reference/commands.md");
     for (name, is_shipped) in [("ring", true), ("boringtun", true), ("preact", true), ("libseccomp-dev", true), ("proptest", false)] {
         let files = run(&format!("cd www/good; grep -lE '^{name} [0-9]|/{name}@' LICENSES.txt *.cdx.json | wc -l"));
         assert_eq!(files, if is_shipped { "2" } else { "0" }, "{name}");

@@ -20,7 +20,7 @@ use crate::os::Os;
 const PROGRAMS: [&str; 3] = ["rcond", "rconctl", "rcon-shim"];
 const NAMES_HINT: &str = "give rcon_VERSION_ARCHITECTURE.deb or rcon-VERSION-ARCHITECTURE.tar.gz, as `./dev package` builds and names them";
 
-/// `deploy/package.sh` and all that it reads. A host runs it on the programs, and so gets the same files as from `./dev package`.
+/// `deploy/package.sh` and all that it requires. A host runs it on the programs, and so gets the files of `./dev package` without the manual.
 const PACKAGING: [(&str, &str); 18] = [
     ("LICENSE", include_str!("../../../../../../../LICENSE")),
     ("deploy/README.md", include_str!("../../../../../../../deploy/README.md")),
