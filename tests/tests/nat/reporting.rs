@@ -83,6 +83,15 @@ fn a_relayed_path_is_shown_everywhere_and_a_plain_overlay_across_nat_is_reported
     let expected = "no path between nodes h1 and h2, h1 and h3, h2 and h3: network `plain` is not encrypted";
     assert!(warnings.contains(expected) && warnings.contains("--opt encrypted"), "{warnings}");
     expect_output(&cluster, "h2", "network top --no-stream", &["never relayed"]);
+
+    let file = cluster.lab.directory().join("compose.yaml");
+    let deploy = json!({"mode": "global", "update_config": {"monitor": "500ms"}});
+    let web = json!({"image": IMAGE, "command": "httpd -f -h /www", "networks": ["plain"], "deploy": deploy});
+    std::fs::write(&file, json!({"services": {"web": web}, "networks": {"plain": {"external": true}}}).to_string()).unwrap();
+    for deploy in ["first", "unchanged"] {
+        let finished = cluster.rconctl("h1").finish(&["stack", "deploy", "--detach=false", "-c", file.to_str().unwrap(), "app"]).unwrap();
+        assert!(finished.status.success() && finished.stderr.contains(expected), "the {deploy} deploy: {}", finished.stderr);
+    }
 }
 
 #[test]

@@ -92,14 +92,18 @@ impl WaitFlags {
         interruptible(&format!("Use `rconctl {command}` to check progress."), wait).await
     }
 
-    /// Prints the states that the progress has left open, and the addresses.
+    /// Prints the missing paths, the states that the progress has left open, and the addresses.
     async fn list(&self, agent: &Agent, changed: &[v1::ServiceView], services: &[Watched], stack: Option<&str>) -> Result<(), Report> {
         let all = match stack {
             Some(name) => stack_wait::services(agent, name).await?,
             None => changed.to_vec(),
         };
-        let has_failed = services.iter().any(|service| matches!(service.verdict, Verdict::Failed(_)));
-        let routes = urls::read(agent, &all, !has_failed, self.quiet).await;
+        let failed: Vec<&String> =
+            services.iter().filter(|service| matches!(service.verdict, Verdict::Failed(_))).map(|service| &service.id).collect();
+        // Unchanged services count too, or a repeated deploy would look as if it had fixed a missing path.
+        let running = all.iter().filter(|view| stack.is_some() || !changes_only_policy(view)).map(client::id);
+        warnings(&Box::pin(paths::warnings(agent, running.filter(|id| !failed.contains(&id)).collect(), true)).await);
+        let routes = urls::read(agent, &all, failed.is_empty(), self.quiet).await;
         let mut frames = vec![Frame::default(); services.len()];
         for ((service, view), frame) in services.iter().zip(changed).zip(&mut frames) {
             if service.awaits_state && !self.quiet {
@@ -207,9 +211,6 @@ async fn watch(
         }
         poller.pause().await;
     }
-    let running =
-        services.iter().zip(changed).filter(|(service, view)| !matches!(service.verdict, Verdict::Failed(_)) && !changes_only_policy(view));
-    warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect(), true)).await);
     if !changed.is_empty() {
         warnings(&Box::pin(unfinished::of_change(agent, changed)).await);
     }
