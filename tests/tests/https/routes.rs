@@ -79,6 +79,31 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
 }
 
 #[test]
+fn a_rollback_skips_a_deploy_with_a_wrong_port_and_a_renamed_service_is_told_to_prune() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_of(vec![HostOptions::default()]);
+    let (h1, file) = (cluster.rconctl("h1"), cluster.lab.directory().join("compose.yaml"));
+    let deploy = |service: &str, port, flags: &str| {
+        let deploy = json!({"update_config": {"monitor": "500ms"}, "x-rcon": {"routes": [route("a.test", port)]}});
+        std::fs::write(&file, json!({"services": {service: {"image": IMAGE, "command": SERVER, "deploy": deploy}}}).to_string()).unwrap();
+        h1.line(&format!("stack deploy --detach=false --resolve-image never -c {} {flags} app", file.display()))
+    };
+    for (port, status) in [(80, "200"), (81, "502"), (82, "502")] {
+        deploy("web", port, "").unwrap();
+        wait_for_status(&cluster, "h1", "a.test", status);
+    }
+    h1.line("stack rollback app").unwrap();
+    wait_for_status(&cluster, "h1", "a.test", "200");
+
+    let refusal = deploy("site", 80, "").unwrap_err().to_string();
+    assert!(refusal.contains("if `app_site` replaces `app_web`, deploy with --prune"), "{refusal}");
+    deploy("site", 80, "--prune").unwrap();
+    wait_for_status(&cluster, "h1", "a.test", "200");
+}
+
+#[test]
 fn routes_cross_nat_and_leave_a_node_of_an_older_release_out_until_its_upgrade() {
     if !machine_can() {
         return;

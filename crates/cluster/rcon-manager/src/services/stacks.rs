@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use rcon_proto::{
     convert,
     services::{DEFAULT_MONITOR_MS, STACK_ROLLBACK_LEVEL},
@@ -71,9 +73,24 @@ fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
             _ => false,
         };
         // A first deploy has no better predecessor.
-        is_unproven && !saved.services.is_empty() && !works(state, id, service, now_ms)
+        !saved.services.is_empty()
+            && ((is_unproven && !works(state, id, service, now_ms)) || has_broken_its_routes(state, saved, id, service))
     };
     now_ms < saved.saved_ms.saturating_add(SKIPPABLE_DEPLOY_MS) && (!saved.pruned.is_empty() || saved.changed.iter().any(has_failed_for))
+}
+
+/// Whether the service had routes to other ports, and no task listens on any of the new ones. Such a deploy converges, but takes the site down.
+fn has_broken_its_routes(state: &State, saved: &v1::SavedStack, id: ServiceId, service: &v1::Service) -> bool {
+    let ports = |spec: &v1::ServiceSpec| BTreeSet::from_iter(spec.routes.iter().map(|route| route.port).filter(|port| *port != 0));
+    let Some(spec) = &service.spec else { return false };
+    let before = saved.services.iter().flat_map(|saved| &saved.spec).find(|old| old.name == spec.name).map(ports).unwrap_or_default();
+    let now = ports(spec);
+    let lacks_all = |task: &v1::Task| {
+        let report = task.status.as_ref().and_then(|status| status.listening.as_ref());
+        report.is_some_and(|report| now.iter().all(|port| report.missing.contains(port)))
+    };
+    let mut serving = state.tasks_of_service(id).map(|(_, task)| task).filter(|task| task.is_serving()).peekable();
+    !now.is_empty() && !before.is_subset(&now) && serving.peek().is_some() && serving.all(lacks_all)
 }
 
 /// A service in a crash loop has converged between its crashes, so after a failure its tasks must have run for a while.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use rcon_proto::{routes::INGRESS_PORTS, v1};
+use rcon_proto::{routes::INGRESS_PORTS, services::STACK_LABEL, v1};
 use rcon_types::{ServiceId, TemplateId};
 
 use super::Transition;
@@ -11,6 +11,7 @@ use crate::{
     error::Refusal,
     index::{first, last},
     limits::{MAX_ROUTES, ROUTE_PORTS},
+    stacks::stack_of,
     workloads::service_name,
 };
 
@@ -45,7 +46,11 @@ impl Transition {
             if let Some(other) = routes.get(&(route.host.clone(), route.path.clone())).filter(|owner| **owner != id) {
                 let refusal = Refusal::already_exists(format!("--route: {location} is in use by service `{}`", name(*other)));
                 let remove = format!("rconctl service update --route-rm {location} {}", name(*other));
-                return Err(refusal.hint(format!("choose another host or path, or free this one with `{remove}`")));
+                let mut hint = format!("choose another host or path, or free this one with `{remove}`");
+                if spec.labels.get(STACK_LABEL).is_some_and(|stack| state.service(*other).and_then(stack_of) == Some(stack)) {
+                    hint = format!("if `{}` replaces `{}`, deploy with --prune; otherwise {hint}", spec.name, name(*other));
+                }
+                return Err(refusal.hint(hint));
             }
         }
         if routes.values().filter(|owner| **owner != id).count() + own.len() > MAX_ROUTES {
