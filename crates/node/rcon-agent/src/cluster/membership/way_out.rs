@@ -62,11 +62,17 @@ impl Membership {
 
     async fn may_leave(&self, view: &View) -> Result<(), Failure> {
         if view.identity.role() == Role::Manager && !self.is_demoted(view).await {
+            let hint = if view.link.candidates().is_empty() {
+                "it is the only one, so `rconctl swarm leave --force` deletes the cluster with its services, secrets and certificates; \
+                 to keep them, `rconctl node promote` another node, and demote this one"
+            } else {
+                "`rconctl node demote` it first, or `rconctl swarm leave --force`"
+            };
             return Err(Failure::new(
                 FailureKind::FailedPrecondition,
                 "this node is a manager, and the cluster may need it for its quorum",
             )
-            .hint("`rconctl node demote` it first, or `rconctl swarm leave --force`"));
+            .hint(hint));
         }
         let attached = self.parts.networking.attached_containers();
         if attached.is_empty() {
