@@ -26,6 +26,9 @@ fn a_deploy_names_an_images_volume_a_renamed_service_and_a_clash_of_stack_names(
     assert_eq!(deploy("--dry-run shop", "db", IMAGE, "eu_data:/data"), "");
     assert_says(deploy("--dry-run shop", "pg", IMAGE, "eu_data:/data"), "`shop_pg` and `shop_db` both write to volume `shop_eu_data`");
     assert_eq!(deploy("--dry-run --prune shop", "pg", IMAGE, "eu_data:/data"), "");
+    assert_says(deploy("--dry-run shop", "db", IMAGE, "renamed:/data"), "empty volume `shop_renamed` in place of `shop_eu_data`");
+    shell(&cluster, "h1", "rconctl volume create shop_renamed");
+    assert_eq!(deploy("--dry-run shop", "db", IMAGE, "renamed:/data"), "");
 
     let clash = "stacks `shop_eu` and `shop` both name a volume `shop_eu_data`";
     assert_says(deploy("--dry-run shop_eu", "db", IMAGE, "data:/data"), clash);

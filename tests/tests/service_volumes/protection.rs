@@ -79,6 +79,38 @@ fn a_manager_says_on_which_node_the_volume_of_a_service_is() {
 }
 
 #[test]
+fn an_export_names_the_copies_of_other_slots_unless_its_node_was_chosen() {
+    let Some(cluster) = cluster(2) else { return };
+    let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));
+    create_on_h2(&cluster, "--replicas-max-per-node 1");
+    h1.line("service scale db=2").unwrap();
+    says(h1, &format!("volume export -o {archive} data"), true, "volume `data` of db.1 is on node h2");
+    assert_eq!(h1.finish(&["volume", "export", "--node", "h1", "-o", &archive, "data"]).unwrap().stderr, "");
+    says(h1, "volume forget -f --from h2 data", true, "has the data of volume `data`; it is kept as obsolete");
+}
+
+#[test]
+fn the_remedies_for_a_mistaken_forget_and_for_a_late_import_work() {
+    let Some(cluster) = cluster(2) else { return };
+    let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));
+    create_on_h2(&cluster, "");
+    h1.line(&format!("volume export --node h2 -o {archive} data")).unwrap();
+    says(h1, "volume forget -f data", true, "`rconctl volume adopt data h2` returns to it");
+    wait_for_db(h1, "h1", 1);
+    h1.line("volume adopt data h2").unwrap();
+    wait_for_db(h1, "h2", 2);
+
+    let import = format!("volume import --node h2 data {archive}");
+    says(h1, &import, false, "`rconctl service scale db=0`");
+    h1.line("service scale db=0").unwrap();
+    says(h1, &import, false, "`rconctl volume rm --node h2 data`");
+    h1.line("volume rm --node h2 data").unwrap();
+    h1.line(&import).unwrap();
+    h1.line("service scale --detach db=1").unwrap();
+    wait_for_db(h1, "h2", 2);
+}
+
+#[test]
 fn a_bound_directory_is_missing_without_its_disk_or_its_files() {
     let Some(cluster) = cluster(1) else { return };
     let (h1, disk, point) = (cluster.rconctl("h1"), lab_file(&cluster, "disk"), lab_file(&cluster, "point"));

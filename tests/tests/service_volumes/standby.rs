@@ -52,6 +52,7 @@ fn after_a_host_is_lost_its_standby_is_promoted_and_the_old_copy_is_kept_but_nev
     replicate(&cluster, "", "1s");
     h1.line("node update --availability pause h1").unwrap();
     h1.wait_until_replicated("data");
+    assert!(h1.line("volume promote --dry-run data").unwrap().contains("No write will be lost if h2 still answers"));
     cluster.lab.partition(&["h2"], Direction::Both).unwrap();
     shell(&cluster, "h2", "rconctl exec $(rconctl ps -q) sh -c 'echo late >/data/late; sync /data/late'").unwrap();
     cluster.lab.off("h2").unwrap();

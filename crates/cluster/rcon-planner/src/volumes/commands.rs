@@ -135,6 +135,16 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
     change.give_up_unrecorded(unrecorded, None);
     change.check_global_services()?;
     change.warn_of_slots_without_node();
+    let is_in_use = |node: &NodeId| state.claims_on(name, Some(*node)).any(|claim| claim.started);
+    let intact = forgotten.iter().filter(|copy| request.service.is_empty() && !copy.external && !is_unavailable(state, copy));
+    for node in intact.filter_map(|copy| copy.node()).filter(is_in_use).map(|node| node_name(state, name, node)) {
+        // With further copies, that command could replace the copy of another slot.
+        let is_only = current_copies(state, name).count() == 1;
+        let remedy =
+            if is_only { format!("`rconctl volume adopt {name} {node}` returns to it") } else { "it is kept as obsolete".to_owned() };
+        let warning = format!("node {node} is up and has the data of volume `{name}`; {remedy}");
+        change.decision.answer.warnings.push(warning);
+    }
     if change.decision == Decision::default() {
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
         return Err(unknown_volume(name, &whose));

@@ -1,4 +1,4 @@
-//! Warns of services that share a volume by accident: after a rename, or because the names of two stacks give one volume name.
+//! Warns of names that select a volume by accident: a renamed service or volume, or two stacks whose names give one volume name.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,8 @@ pub fn name_clashes(
     let mut warnings = BTreeSet::new();
     for (mount, volume) in volumes(spec) {
         let is_new = !before.into_iter().flat_map(volumes).any(|(_, old)| old.name == volume.name);
+        let replaced = before.into_iter().flat_map(volumes).find(|(old, _)| is_new && old.target == mount.target);
+        warnings.extend(replaced.and_then(|(_, old)| empty_replacement(state, spec, &old.name, volume)));
         let others = state.services().filter_map(|(_, service)| service.spec.as_ref());
         for other in others.filter(|other| other.name != spec.name && !deployed.is_some_and(|names| names.contains(&other.name))) {
             let is_left_out = deployed.is_some() && stack(spec).is_some() && stack(other) == stack(spec);
@@ -44,6 +46,20 @@ pub fn name_clashes(
         }
     }
     warnings.into_iter().take(WARNINGS).collect()
+}
+
+/// The warning for a mount that changes from a volume that exists to one that does not.
+fn empty_replacement(state: &State, spec: &v1::ServiceSpec, old: &str, new: &v1::VolumeMount) -> Option<String> {
+    let exists = |name: &str| state.volume_copies(name).next().is_some() || state.reported_volumes(name).next().is_some();
+    let may_have_data = new.is_external() || new.name.contains("{{") || exists(&new.name);
+    (exists(old) && !may_have_data).then(|| {
+        format!(
+            "service `{}` gets the new, empty volume `{}` in place of `{}`, which keeps the data; to use that again, change the name back",
+            spec.name,
+            new.name.escape_debug(),
+            old.escape_debug()
+        )
+    })
 }
 
 fn stack_clash(volume: &str, own: &str, their: &str) -> String {

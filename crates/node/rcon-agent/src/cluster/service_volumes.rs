@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_engine::{Engine, VolumeContent};
-use rcon_proto::{convert::id_bytes, v1};
+use rcon_proto::{Bytes, convert::id_bytes, v1};
 use rcon_types::{Failure, FailureKind};
 use tokio::time::timeout;
 
@@ -55,6 +55,18 @@ impl ServiceVolumes {
 
     /// Where slots use a volume of this name, unless this host has the same files. A worker learns that only of volumes that it has.
     pub async fn elsewhere(&self, name: &str) -> Result<Option<Elsewhere>, Failure> {
+        Ok(self.copies(name).await?.and_then(|(copies, own)| Elsewhere::among(copies, &own)))
+    }
+
+    /// Where slots use other volumes of this name than this host's, whether or not one uses that too.
+    pub(crate) async fn other_copies(&self, name: &str) -> Option<Elsewhere> {
+        let (mut copies, own) = self.copies(name).await.ok()??;
+        copies.retain(|copy| copy.node_id != own);
+        Elsewhere::among(copies, &own)
+    }
+
+    /// The recorded copies of a volume, and this node's id.
+    async fn copies(&self, name: &str) -> Result<Option<(Vec<v1::VolumeView>, Bytes)>, Failure> {
         let Some(view) = self.membership.view().filter(|view| !*view.removed.borrow() && !name.is_empty()) else { return Ok(None) };
         let copies = match self.engine.volume_content(name).await? {
             Some(VolumeContent::External) => Vec::new(),
@@ -62,7 +74,7 @@ impl ServiceVolumes {
             Some(_) => ask(&view, v1::FindNeededVolumesRequest { locate: name.to_owned(), ..Default::default() }).await?.copies,
             None => Vec::new(),
         };
-        Ok(Elsewhere::among(copies, &id_bytes(view.identity.node_id())))
+        Ok(Some((copies, id_bytes(view.identity.node_id()))))
     }
 
     /// Whether this node is a manager.

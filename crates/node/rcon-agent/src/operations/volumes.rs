@@ -110,20 +110,20 @@ impl Volumes {
         }
         match self.engine.remove_volume(&asked.volume, asked.force, asked.generation).await {
             Err(EngineError::UnknownVolume(_)) if asked.force => {}
-            other => other.map_err(|error| self.with_service_hint(error, &users))?,
+            other => other.map_err(|error| self.with_service_hint(error))?,
         }
         self.inventory.publish().await;
         Ok(())
     }
 
     /// The container of an unfinished task cannot be removed by hand, so the hint names its service.
-    fn with_service_hint(&self, error: EngineError, users: &[String]) -> Failure {
+    fn with_service_hint(&self, error: EngineError) -> Failure {
         let service = |user: &String| {
             let record = self.engine.inspect(self.engine.resolve(user).ok()?).ok()?;
             record.labels.get(SERVICE_NAME_LABEL).filter(|_| record.id.task().is_some()).cloned()
         };
-        let in_use = matches!(error, EngineError::VolumeInUse { .. });
-        match users.iter().filter(|user| in_use && self.finished_task(user).is_none()).find_map(service) {
+        let EngineError::VolumeInUse { users, .. } = &error else { return error.into() };
+        match users.iter().filter(|user| self.finished_task(user).is_none()).find_map(service) {
             Some(service) => Failure::from(error)
                 .hint(format!("on a manager, run `rconctl service scale {service}=0` or `rconctl service rm {service}` first")),
             None => error.into(),
@@ -154,8 +154,24 @@ impl Volumes {
     /// Creates a volume from an archive. Nothing is kept of an incomplete upload.
     pub async fn import(&self, head: v1::CreateVolumeRequest, upload: Upload) -> Result<v1::VolumeView, Failure> {
         let asked = parse(head)?;
-        let (imported, warnings) = archive::with_queue(upload, |queue| self.engine.import_volume_with_warnings(asked, queue)).await?;
-        Ok(self.published(v1::VolumeView { warnings, ..view(imported) }).await)
+        let import = |queue| async { Ok(self.engine.import_volume_with_warnings(asked, queue).await) };
+        match archive::with_queue(upload, import).await? {
+            Ok((imported, warnings)) => Ok(self.published(v1::VolumeView { warnings, ..view(imported) }).await),
+            Err(error) => Err(self.with_import_hint(error).await),
+        }
+    }
+
+    /// Suggests a removal only for an intact local volume: the same error protects files without a record, and an unmounted disk.
+    async fn with_import_hint(&self, error: EngineError) -> Failure {
+        if let EngineError::VolumeHasFiles(name) = &error
+            && matches!(self.engine.volume_content(name).await, Ok(Some(rcon_engine::VolumeContent::Data)))
+        {
+            let node =
+                if self.is_addressed() { format!("--node {} ", rcon_compat::text::shell_word(&self.hostname)) } else { String::new() };
+            let hint = format!("give the name of a new volume, or delete this one and its files with `rconctl volume rm {node}{name}`");
+            return Failure::from(error).hint(hint);
+        }
+        self.with_service_hint(error)
     }
 
     /// Copies a volume on this host.

@@ -25,6 +25,12 @@ impl Volumes {
         let elsewhere = self.services.elsewhere(name).await;
         let refusal: Failure = match &summary {
             Some(summary) if matches!(summary.content, VolumeContent::Data | VolumeContent::External) => {
+                // Each slot may have its own copy, and the user has not chosen this one.
+                if matches!(elsewhere, Ok(None)) && self.services.is_manager() && !self.is_addressed() {
+                    let warning =
+                        |others: Elsewhere| format!("{}; this command uses only the copy on node {}", others.message, self.hostname);
+                    return Ok(Vec::from_iter(self.services.other_copies(name).await.map(warning)));
+                }
                 return Ok(elsewhere.ok().flatten().iter().map(Elsewhere::warning).collect());
             }
             Some(_) => Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` has no data on node {}", self.hostname)),
@@ -52,7 +58,7 @@ impl Volumes {
     }
 
     /// Whether the caller has named this node, as with `--node`.
-    const fn is_addressed(&self) -> bool {
+    pub(super) const fn is_addressed(&self) -> bool {
         self.ledger.is_some()
     }
 }
