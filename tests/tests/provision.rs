@@ -53,6 +53,9 @@ fn provisioning_forms_and_extends_a_cluster_and_refuses_a_host_of_another() {
     assert_eq!(laptop.run("rconctl info --format '{{.Name}} {{.Swarm.Nodes}} {{.Swarm.Managers}}'").unwrap(), "h1 2 1");
     assert_eq!(laptop.run("rconctl info --format '{{.Swarm.Cluster.EncryptOverlays}}'").unwrap(), "true");
 
+    let is_separate = |hosts: &str| provision(&format!("--dry-run {hosts} 2>&1")).unwrap().contains("name root@10.99.0.11 first");
+    assert!(is_separate("root@10.99.0.13") && !is_separate(three));
+
     cluster.rconctl("h3").line("swarm init --advertise-addr 10.99.0.13").unwrap();
     assert_refused(three, "root@10.99.0.13 is in another cluster");
     cluster.rconctl("h3").line("swarm leave --force").unwrap();

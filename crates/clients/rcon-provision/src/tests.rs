@@ -223,6 +223,16 @@ fn an_upgrade_goes_host_by_host_with_workers_first_and_the_leader_last() {
 }
 
 #[test]
+fn an_upgrade_names_the_older_nodes_that_it_leaves_out() {
+    for (version, count) in [(OLD, 1), (NEW, 0)] {
+        let mut world = World::running(4, version);
+        world.hosts.pop();
+        let warnings = world.plan().unwrap().warnings;
+        assert_eq!(warnings.iter().filter(|text| text.contains("older than 0.2.0 on h4;")).count(), count, "{warnings:?}");
+    }
+}
+
+#[test]
 fn an_upgrade_does_not_pass_the_host_at_which_it_failed() {
     let mut world = World::running(3, OLD);
     let (at, upgrade) = world.actions().remove(0);

@@ -67,6 +67,7 @@ pub fn plan(request: &Request, hosts: &[Host], cluster: Result<&Cluster, &Failur
     plan.warnings.extend(addresses::warnings(&topology));
     if let Some(cluster) = known {
         plan.warnings.extend(absent_manager_warnings(hosts, cluster));
+        plan.warnings.extend(older_nodes_warning(&request.package, hosts, cluster));
         // Before any member is waited for: its firewall may be why it is not ready.
         plan.together(members(hosts).map(|(at, _)| (at, firewalls.actions(at))));
         repair_members(&mut plan, request, hosts, cluster);
@@ -150,8 +151,7 @@ fn upgrade_members(plan: &mut Plan, request: &Request, hosts: &[Host], cluster: 
 
 /// A manager that is down and not named still counts as one. If its host was reinstalled, that host joins as a new node and may be a worker.
 fn absent_manager_warnings(hosts: &[Host], cluster: &Cluster) -> Vec<String> {
-    let is_named = |id| hosts.iter().any(|host| host.member.is_some_and(|member| member.node == id));
-    let absent = cluster.managers().filter(|node| (!node.is_ready || node.rank == Rank::Unreachable) && !is_named(node.id));
+    let absent = cluster.managers().filter(|node| (!node.is_ready || node.rank == Rank::Unreachable) && !is_named(hosts, node));
     let warning = |node: &Node| {
         let (name, id) = (&node.hostname, node.id);
         format!(
@@ -161,6 +161,18 @@ fn absent_manager_warnings(hosts: &[Host], cluster: &Cluster) -> Vec<String> {
         )
     };
     absent.map(warning).collect()
+}
+
+fn older_nodes_warning(package: &Package, hosts: &[Host], cluster: &Cluster) -> Option<String> {
+    const NAMED_NODES: usize = 8;
+    let is_older = |node: &&Node| crate::Version::parse(&node.version).is_some_and(|version| version.compare(&package.version).is_lt());
+    let older = cluster.nodes.iter().filter(is_older).filter(|node| !is_named(hosts, node));
+    let names = rcon_types::list::abridged(&Vec::from_iter(older.map(|node| node.hostname.as_str())), NAMED_NODES);
+    (!names.is_empty()).then(|| format!("rcon stays older than {} on {names}; to upgrade a host, name it in this command", package.version))
+}
+
+fn is_named(hosts: &[Host], node: &Node) -> bool {
+    hosts.iter().any(|host| host.member.is_some_and(|member| member.node == node.id))
 }
 
 /// Software, firewall rules and the doctor for the hosts outside the cluster.

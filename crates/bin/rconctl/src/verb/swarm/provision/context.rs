@@ -23,6 +23,18 @@ pub fn choose(name: Option<&str>, plan: &Plan, hosts: &[Host], saved: &Contexts)
     Ok(plan_context(name, &managers, &known)?)
 }
 
+/// The warning for a user who may have meant to add these hosts to the cluster of the current context.
+pub fn second_cluster_warning(hosts: &[Host], saved: &Contexts) -> Option<String> {
+    let (name, current) = saved.contexts.get_key_value(saved.current.as_ref()?)?;
+    let manager = current.host.strip_prefix("ssh://")?;
+    hosts.iter().all(|host| host.member.is_none() && host.name != manager).then(|| {
+        format!(
+            "this creates a new cluster, separate from that of the context `{name}`\n  hint: to add hosts to that one, name {manager} first; \
+             `rconctl -H ssh://NEW_HOST swarm leave --force` takes a host out of the new cluster again"
+        )
+    })
+}
+
 fn fallbacks(context: &Context) -> Option<Fallbacks> {
     Some(Fallbacks { cluster: context.cluster.parse().ok()?, hosts: context.fallback_hosts.clone() })
 }

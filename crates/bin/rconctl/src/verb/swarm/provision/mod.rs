@@ -115,6 +115,9 @@ impl Provisioning<'_> {
                 require_done(&now.plan, &now.hosts)?;
             }
         }
+        if name.is_none() {
+            warnings(context::second_cluster_warning(&now.hosts, &Contexts::load()?).as_slice());
+        }
         if self.args.dry_run {
             return Box::pin(self.dry_run(now)).await;
         }
