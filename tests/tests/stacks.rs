@@ -354,3 +354,13 @@ fn a_deploy_fails_and_changes_nothing_if_a_prune_removes_its_new_image() {
     assert!(refusal.contains("any more; nothing was changed"), "{refusal}");
     assert_eq!(image(), before);
 }
+
+#[test]
+fn a_deploy_says_that_a_failed_job_without_a_change_does_not_run_again() {
+    let job = "services: {job: {image: $IMAGE, command: 'false', restart: 'no', deploy: {mode: replicated-job}}}";
+    let Some(site) = Site::new(job) else { return };
+    for is_repeated in [false, true] {
+        let error = site.refused("--detach=false");
+        assert_eq!(error.contains("does not run again"), is_repeated, "{error}");
+    }
+}

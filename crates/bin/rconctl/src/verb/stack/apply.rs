@@ -108,6 +108,10 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
     let job = view.service.as_ref().and_then(|service| service.status.as_ref()?.job);
     if step.spec.schedule.is_empty() && job.is_some_and(|job| job.finished_ms != 0) {
         warnings(&[format!("job `{name}` has not run since a rollback restored it; `rconctl service update --force {name}` runs it")]);
+    } else if step.spec.mode().is_job() && step.spec.schedule.is_empty() && !is_changed && view.exhausted_slots > 0 {
+        warnings(&[format!(
+            "job `{name}` failed earlier, and is unchanged, so it does not run again; `rconctl service update --force {name}` runs it"
+        )]);
     }
     let update = view.service.as_ref().and_then(|service| service.status.as_ref()?.update.as_ref());
     let is_monitored = update.is_some_and(|update| update.state() == v1::UpdateState::Updating);
