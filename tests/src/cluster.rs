@@ -191,10 +191,9 @@ impl Drop for Cluster {
         for (log, host) in &telling {
             eprintln!("== rcond on {host}:\n{log}");
         }
-        for host in self.lab.status().into_iter().flat_map(|status| status.hosts) {
-            if self.secrecy.learn_remaining(&self.rconctl(&host.name)) {
-                break;
-            }
+        let mut hosts = self.lab.status().into_iter().flat_map(|status| status.hosts);
+        if !hosts.any(|host| self.secrecy.learn_remaining(&self.rconctl(&host.name))) {
+            eprintln!("no host lists its networks, so the check for cleartext covers only those that are known already");
         }
         let kept = self.secrecy.end();
         if let Err(error) = Lab::down(self.lab.name()) {
