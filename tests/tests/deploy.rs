@@ -74,7 +74,8 @@ fn the_tools_that_deploy_is_for_understand_it() {
     }
     // Debian has neither; conda-forge has OpenTofu, which reads the same language.
     let terraform = if Command::new("tofu").arg("version").output().is_ok() { "tofu" } else { "terraform" };
-    check(Command::new(terraform).args(["fmt", "-check", "-diff"]).arg(file("deploy/cloud")));
+    // Terraform would look for a newer version, and leave a file in the home directory.
+    check(Command::new(terraform).env("CHECKPOINT_DISABLE", "1").args(["fmt", "-check", "-diff"]).arg(file("deploy/cloud")));
 }
 
 #[test]

@@ -53,9 +53,12 @@ fn assert_fails(laptop: &Laptop<'_>, words: &str, reason: &str) {
 
 /// Starts the command, and kills it as soon as `moment` has come.
 fn interrupt(laptop: &Laptop<'_>, words: &str, moment: impl Fn() -> anyhow::Result<String>) {
+    laptop.run(r#"grep -q ssh-arguments bin/ssh || sed -i '1a echo "$*" >>$HOME/ssh-arguments' bin/ssh"#).unwrap();
     let pid = laptop.run(&format!("echo '{PASSWORD}' >password; rconctl swarm provision {words} <password >out 2>&1 & echo $!")).unwrap();
     eventually_within(DEADLINE, "the moment to interrupt has come", || moment().or_else(|_| laptop.run("grep ^error: out")));
     let output = laptop.run(&format!("kill -KILL {pid}; cat out")).unwrap();
+    // A killed command cannot remove its directory, which has the sockets of its logins and a copy of the programs.
+    laptop.run("grep -oE '/tmp/rconctl-[[:alnum:]]+' ssh-arguments | xargs rm -rf").unwrap();
     assert!(!output.contains("error:"), "{output}");
 }
 
