@@ -90,6 +90,22 @@ fn an_export_names_the_copies_of_other_slots_unless_its_node_was_chosen() {
 }
 
 #[test]
+fn an_export_without_a_quorum_warns_that_other_copies_are_unknown() {
+    if !rcon_tests::machine_can() {
+        return;
+    }
+    let cluster = rcon_tests::Cluster::up(3);
+    let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));
+    cluster.import_image("h1");
+    h1.line(&format!("run --rm --network none -v data:/data {IMAGE} touch /data/file")).unwrap();
+    assert_eq!(h1.finish(&["volume", "export", "-o", &archive, "data"]).unwrap().stderr, "");
+    cluster.lab.kill("h2", None).unwrap();
+    cluster.lab.kill("h3", None).unwrap();
+    eventually("the quorum is lost", || h1.fail(&["service", "ls"]));
+    says(h1, &format!("volume export -o {archive} data"), true, "could not check whether services use volume `data` on other nodes");
+}
+
+#[test]
 fn the_remedies_for_a_mistaken_forget_and_for_a_late_import_work() {
     let Some(cluster) = cluster(2) else { return };
     let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));

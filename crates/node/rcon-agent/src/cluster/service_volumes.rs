@@ -58,11 +58,22 @@ impl ServiceVolumes {
         Ok(self.copies(name).await?.and_then(|(copies, own)| Elsewhere::among(copies, &own)))
     }
 
-    /// Where slots use other volumes of this name than this host's, whether or not one uses that too.
-    pub(crate) async fn other_copies(&self, name: &str) -> Option<Elsewhere> {
-        let (mut copies, own) = self.copies(name).await.ok()??;
+    /// The warning for a command that reads this host's volume, if slots use other copies instead of it or besides it.
+    pub(crate) async fn other_copies_warning(&self, name: &str, hostname: &str) -> Option<String> {
+        let only_here = format!("this command uses only the copy on node {hostname}");
+        let (mut copies, own) = match self.copies(name).await {
+            Ok(found) => found?,
+            Err(failure) => {
+                return Some(format!(
+                    "could not check whether services use volume `{name}` on other nodes: {}; {only_here}",
+                    failure.message
+                ));
+            }
+        };
+        let is_used_here = copies.iter().any(|copy| copy.node_id == own && !copy.slots.is_empty());
         copies.retain(|copy| copy.node_id != own);
-        Elsewhere::among(copies, &own)
+        let others = Elsewhere::among(copies, &own)?;
+        Some(if is_used_here { format!("{}; {only_here}", others.message) } else { others.warning() })
     }
 
     /// The recorded copies of a volume, and this node's id.

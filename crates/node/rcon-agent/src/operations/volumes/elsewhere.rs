@@ -22,21 +22,18 @@ impl Volumes {
     /// Refuses to export or clone a volume in which the data that the user means is not. Returns warnings.
     pub(crate) async fn check_source(&self, name: &str) -> Result<Vec<String>, Failure> {
         let summary = self.engine.volume_summary(name).await?;
-        let elsewhere = self.services.elsewhere(name).await;
         let refusal: Failure = match &summary {
             Some(summary) if matches!(summary.content, VolumeContent::Data | VolumeContent::External) => {
                 // Each slot may have its own copy, and the user has not chosen this one.
-                if matches!(elsewhere, Ok(None)) && self.services.is_manager() && !self.is_addressed() {
-                    let warning =
-                        |others: Elsewhere| format!("{}; this command uses only the copy on node {}", others.message, self.hostname);
-                    return Ok(Vec::from_iter(self.services.other_copies(name).await.map(warning)));
+                if self.services.is_manager() && !self.is_addressed() {
+                    return Ok(Vec::from_iter(self.services.other_copies_warning(name, &self.hostname).await));
                 }
-                return Ok(elsewhere.ok().flatten().iter().map(Elsewhere::warning).collect());
+                return Ok(self.services.elsewhere(name).await.ok().flatten().iter().map(Elsewhere::warning).collect());
             }
             Some(_) => Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` has no data on node {}", self.hostname)),
             None => rcon_engine::EngineError::UnknownVolume(name.to_owned()).into(),
         };
-        match (elsewhere, summary) {
+        match (self.services.elsewhere(name).await, summary) {
             (Ok(Some(elsewhere)), _) => Err(redirection(refusal, elsewhere, "export", name)),
             (_, None) => Err(refusal),
             (_, Some(summary)) if matches!(summary.content, VolumeContent::Lost | VolumeContent::Filling) => {
