@@ -88,18 +88,31 @@ fn a_rollback_skips_a_deploy_with_a_wrong_port_and_a_renamed_service_is_told_to_
     let deploy = |service: &str, port, flags: &str| {
         let deploy = json!({"update_config": {"monitor": "500ms"}, "x-rcon": {"routes": [route("a.test", port)]}});
         std::fs::write(&file, json!({"services": {service: {"image": IMAGE, "command": SERVER, "deploy": deploy}}}).to_string()).unwrap();
-        h1.line(&format!("stack deploy --detach=false --resolve-image never -c {} {flags} app", file.display()))
+        h1.line(&format!("stack deploy --resolve-image never -c {} {flags} app", file.display()))
     };
     for (port, status) in [(80, "200"), (81, "502"), (82, "502")] {
-        deploy("web", port, "").unwrap();
+        deploy("web", port, "--detach=false").unwrap();
         wait_for_status(&cluster, "h1", "a.test", status);
     }
     h1.line("stack rollback app").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
 
-    let refusal = deploy("site", 80, "").unwrap_err().to_string();
+    // The same with a reboot, and so a new leader, between the two mistakes.
+    deploy("web", 81, "--detach=false").unwrap();
+    cluster.lab.off("h1").unwrap();
+    cluster.lab.on("h1").unwrap();
+    eventually("a new task waits for the port", || {
+        let tasks = h1.tasks("app_web")?;
+        ensure!(tasks.iter().any(|task| task.error.contains("waiting for the task to listen")), "{tasks:?}");
+        Ok(())
+    });
+    deploy("web", 82, "--detach").unwrap();
+    h1.line("stack rollback app").unwrap();
+    wait_for_status(&cluster, "h1", "a.test", "200");
+
+    let refusal = deploy("site", 80, "--detach=false").unwrap_err().to_string();
     assert!(refusal.contains("if `app_site` replaces `app_web`, deploy with --prune"), "{refusal}");
-    deploy("site", 80, "--prune").unwrap();
+    deploy("site", 80, "--detach=false --prune").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
 }
 

@@ -83,14 +83,16 @@ fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
 fn has_broken_its_routes(state: &State, saved: &v1::SavedStack, id: ServiceId, service: &v1::Service) -> bool {
     let ports = |spec: &v1::ServiceSpec| BTreeSet::from_iter(spec.routes.iter().map(|route| route.port).filter(|port| *port != 0));
     let Some(spec) = &service.spec else { return false };
-    let before = saved.services.iter().flat_map(|saved| &saved.spec).find(|old| old.name == spec.name).map(ports).unwrap_or_default();
-    let now = ports(spec);
+    let Some(old) = saved.services.iter().flat_map(|saved| &saved.spec).find(|old| old.name == spec.name) else { return false };
+    let (before, now) = (ports(old), ports(spec));
     let lacks_all = |task: &v1::Task| {
         let report = task.status.as_ref().and_then(|status| status.listening.as_ref());
         report.is_some_and(|report| now.iter().all(|port| report.missing.contains(port)))
     };
-    let mut serving = state.tasks_of_service(id).map(|(_, task)| task).filter(|task| task.is_serving()).peekable();
-    !now.is_empty() && !before.is_subset(&now) && serving.peek().is_some() && serving.all(lacks_all)
+    // A replacement, as after a reboot, does not serve while it waits for such a port. A changed program may only be slow to open it.
+    let awaits_port = |task: &v1::Task| task.awaits_port() && old.task == spec.task;
+    let mut started = state.tasks_of_service(id).map(|(_, task)| task).filter(|task| task.is_serving() || awaits_port(task)).peekable();
+    !now.is_empty() && !before.is_subset(&now) && started.peek().is_some() && started.all(|task| awaits_port(task) || lacks_all(task))
 }
 
 /// A service in a crash loop has converged between its crashes, so after a failure its tasks must have run for a while.
