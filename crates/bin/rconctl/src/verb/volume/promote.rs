@@ -104,7 +104,7 @@ fn preview(view: &v1::ReplicationView, effect: &v1::ReplicationChange) -> String
         format!("Writes after {} will be LOST.", recovery_point(view))
     } else {
         // A host that has just died still counts as up.
-        format!("No write will be lost if {} still answers. Otherwise the standby has those until {}.", view.primary, recovery_point(view))
+        format!("No write will be lost if {} still answers. Otherwise writes after {} will be lost.", view.primary, recovery_point(view))
     });
     if effect.needs_confirmation {
         lines.push(format!("Continue only if {} is powered off. If it is only cut off, its tasks are still writing.", view.primary));

@@ -85,7 +85,10 @@ impl WaitFlags {
             let services = Box::pin(watch(agent, changed, Screen::new(self.quiet), self.ends_at_crash_loop, stack.is_some())).await?;
             let listed = Box::pin(self.list(agent, changed, &services, stack)).await;
             if let Err(report) = listed {
-                warnings(&[format!("could not list the addresses: {}; `rconctl route ls` shows the routes", report.summary())]);
+                warnings(&[format!(
+                    "could not list the addresses or check the paths between nodes: {}; `rconctl route ls` shows the routes",
+                    report.summary()
+                )]);
             }
             Ok(Box::pin(report_failures(agent, changed, services)).await)
         };
