@@ -39,7 +39,13 @@ fn the_tools_that_deploy_is_for_understand_it() {
     let unit =
         unit.replace("/usr/bin/rcond", "/bin/true").replace("/usr/libexec/rcon/docker-socket", "/bin/true").replace("Documentation=", "#");
     fs::write(directory.path().join("rcond.service"), unit).unwrap();
-    check(Command::new("systemd-analyze").arg("verify").arg(directory.path().join("rcond.service")));
+    if rcon_tests::machine_can() && Command::new("systemd-analyze").arg("--version").output().is_ok() {
+        // It writes to /run, so it gets its own.
+        let verify = r#"mount -t tmpfs none /run && exec systemd-analyze verify "$0""#;
+        check(Command::new("unshare").args(["-m", "sh", "-c", verify]).arg(directory.path().join("rcond.service")));
+    } else {
+        eprintln!("SKIPPED: the check of the unit needs namespaces and `systemd-analyze`, which `./dev test --only deploy` installs");
+    }
 
     let scripts = [
         "package.sh",

@@ -103,7 +103,7 @@ fn rclone_keeps_volumes_plain_and_encrypted() {
     on_host(
         &cluster,
         &format!(
-            "mkdir -p {dir}/plain {dir}/secret {dir}/cache {dir}/mounts && cd {dir} && \
+            "mkdir -p {dir}/plain {dir}/secret {dir}/cache {dir}/mounts && cd {dir} && export XDG_CONFIG_HOME={dir} && \
              printf '[plain]\\ntype = alias\\nremote = {dir}/plain\\n[secret]\\ntype = crypt\\nremote = {dir}/secret\\npassword = %s\\n' \
              \"$(rclone obscure hidden)\" > rclone.conf && \
              (setsid rclone serve docker --config rclone.conf --cache-dir cache --base-dir {dir}/mounts -vv > log 2>&1 < /dev/null &)"

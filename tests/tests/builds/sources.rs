@@ -125,7 +125,10 @@ fn private_sources_take_secrets_and_the_ssh_agent(site: &Site) {
     let Some(laptop) = Laptop::with_access_to(&site.cluster.lab, "h1") else { return };
     site.assert_fails(&format!("ADD root@127.0.0.1:{}/www/library.git .", site.directory.display()), "--ssh default");
     let build = format!("ssh-add -q {}/key; rconctl build -t app --ssh default context >&2", laptop.home().display());
-    assert_eq!(site.sh(&format!("ssh-agent sh -ec '{build}'; rconctl run --rm --network none app cat name")).unwrap(), "library");
+    assert_eq!(
+        site.sh(&format!("ssh-agent -a /run/agent.sock sh -ec '{build}'; rconctl run --rm --network none app cat name")).unwrap(),
+        "library"
+    );
 }
 
 fn a_cancelled_build_closes_its_connections(site: &Site) {

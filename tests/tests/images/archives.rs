@@ -10,6 +10,10 @@ use rcon_tests::{
 
 use super::{assert_changed, output, shell};
 
+fn skopeo(cluster: &Cluster, arguments: &[&str]) -> String {
+    cluster.lab.run("h1", &[&["skopeo"], arguments].concat()).unwrap().success().unwrap().trim().to_owned()
+}
+
 #[test]
 fn a_saved_image_is_read_by_others_and_comes_back_whole() {
     if !machine_can() || !Registry::is_installed() {
@@ -24,7 +28,7 @@ fn a_saved_image_is_read_by_others_and_comes_back_whole() {
     let file = cluster.lab.directory().join("saved.tar").display().to_string();
     h1.run(&["save", "-o", &file, IMAGE, "registry.lan:5000/team/web:1.2"]).unwrap();
 
-    let diff_ids = |image: &str| tool("skopeo", &["inspect", "--config", "--format", "{{.RootFS.DiffIDs}}", image]);
+    let diff_ids = |image: &str| skopeo(&cluster, &["inspect", "--config", "--format", "{{.RootFS.DiffIDs}}", image]);
     let layer = before["RootFS"]["Layers"][0].as_str().unwrap();
     assert_eq!(diff_ids(&format!("docker-archive:{file}:busybox:latest")), format!("[{layer}]"));
     assert_eq!(diff_ids(&format!("oci-archive:{file}:1.2")), format!("[{layer}]"));
@@ -49,7 +53,7 @@ fn archives_of_other_tools_are_loaded_with_all_that_layers_can_do() {
     let file = |name: &str| cluster.lab.directory().join(name).display().to_string();
     for (kind, tag) in [("docker-archive", "docker:1"), ("oci-archive", "oci:1")] {
         let path = file(kind);
-        tool("skopeo", &["copy", "--quiet", &layout.image("changed"), &format!("{kind}:{path}:{tag}")]);
+        skopeo(&cluster, &["copy", "--quiet", &layout.image("changed"), &format!("{kind}:{path}:{tag}")]);
         assert_eq!(h1.run(&["load", "-i", &path]).unwrap(), format!("Loaded image: {tag}"));
         assert_changed(&h1, tag);
     }
@@ -86,7 +90,7 @@ fn a_docker_engine_loads_what_is_saved_here_and_what_it_saves_is_loaded() {
     let file = |name: &str| cluster.lab.directory().join(name).display().to_string();
     // With compressed layers, whiteouts and links across layers.
     let made = file("made.tar");
-    tool("skopeo", &["copy", "--quiet", &layout.image("changed"), &format!("oci-archive:{made}:changed:1")]);
+    skopeo(&cluster, &["copy", "--quiet", &layout.image("changed"), &format!("oci-archive:{made}:changed:1")]);
     h1.run(&["load", "-i", &made]).unwrap();
     cluster.import_image("h1");
     let ours = file("ours.tar");

@@ -8,7 +8,7 @@ use std::{
 use rcon_lab::{DataDisk, HostOptions};
 use rcon_tests::{
     Cluster, Terminal, machine_can,
-    registry::{Layout, Registry, Security, Trouble, Troublemaker, tool},
+    registry::{Layout, Registry, Security, Trouble, Troublemaker},
 };
 
 use super::{assert_changed, output};
@@ -26,7 +26,7 @@ fn what_others_pushed_is_pulled_and_what_is_pushed_keeps_its_digests() {
     let digest = |image: &str| skopeo(&["inspect", "--tls-verify=false", "--format", "{{.Digest}}", &format!("docker://{image}")]);
     // Into a layout of its own: skopeo does not compress again what it finds at the other end.
     let zstd = format!("oci:{}:changed", cluster.lab.directory().join("zstd").display());
-    tool("skopeo", &["copy", "--quiet", "--dest-compress-format", "zstd", "--format", "oci", &layout.image("changed"), &zstd]);
+    skopeo(&["copy", "--quiet", "--dest-compress-format", "zstd", "--format", "oci", &layout.image("changed"), &zstd]);
     for (compression, image) in [("gzip", layout.image("changed")), ("zstd", zstd)] {
         let name = format!("{}/team/{compression}:1", registry.address);
         // Else skopeo sends what it knows to be the same in another compression.

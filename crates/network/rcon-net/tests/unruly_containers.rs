@@ -29,6 +29,8 @@ fn a_container_that_keeps_its_firewall_to_itself_stops_nobody_else() {
     let script = "delete table ip rcon; add table ip rcon { flags owner; }\n";
     let mut owner = inside(&lab.container(0, 11), || {
         let mut command = std::process::Command::new("nft");
+        // Without a home directory, it saves no history.
+        command.env("HOME", "/nonexistent");
         command.arg("-i").stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::null()).spawn().unwrap()
     });
     use std::io::Write;

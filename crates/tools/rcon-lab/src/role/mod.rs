@@ -48,6 +48,9 @@ pub(crate) struct BootPlan {
     pub sysctls: Vec<(String, String)>,
     /// A disk image to mount, where, and with which options.
     pub disk: Option<(PathBuf, PathBuf, String)>,
+    /// Whether what it writes to `/var/lib` is discarded when it powers off.
+    #[serde(default)]
+    pub volatile_var_lib: bool,
     /// Where its first process reports what happens later.
     pub log: PathBuf,
 }

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use super::BootPlan;
 use crate::command;
@@ -28,11 +28,31 @@ pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
         let _ = attach(kind, Path::new(point), safe, None);
     }
     mount_cgroups(plan, safe)?;
+    if plan.volatile_var_lib {
+        make_var_lib_volatile(plan)?;
+    }
     attach("tmpfs", Path::new("/run"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))?;
     if let Some((image, point, options)) = &plan.disk {
         command::run(Command::new("mount").args(["-o", options]).arg(image).arg(point))?;
     }
     Ok(())
+}
+
+/// Docker Engine, skopeo and Buildah write to `/var/lib` whatever their options say. An overlay keeps that in memory.
+fn make_var_lib_volatile(plan: &BootPlan) -> Result<(), LabError> {
+    let (target, scratch) = (Path::new("/var/lib"), Path::new("/run"));
+    // The lab's own files, and those of its test, must stay shared with the machine.
+    let shared = [plan.log.parent().map(Path::to_owned), Some(std::env::temp_dir()), std::env::current_exe().ok()];
+    if shared.iter().flatten().flat_map(fs::canonicalize).any(|path| path.starts_with(target)) {
+        return Ok(());
+    }
+    attach("tmpfs", scratch, MsFlags::empty(), None)?;
+    for directory in ["/run/upper", "/run/work"] {
+        fs::create_dir(directory).map_err(|error| LabError::file("make", directory, error))?;
+    }
+    // A kernel without overlayfs can still run a lab.
+    let _ = attach("overlay", target, MsFlags::empty(), Some("lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work"));
+    umount2(scratch, MntFlags::MNT_DETACH).map_err(|error| LabError::file("unmount", scratch, error))
 }
 
 fn mount_cgroups(plan: &BootPlan, flags: MsFlags) -> Result<(), LabError> {
