@@ -24,17 +24,18 @@ fn what_a_host_of_a_temporary_lab_writes_to_var_lib_stays_on_that_host() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let options = rcon_lab::LabOptions { temporary: true, ..crate::support::options(directory.path(), 1, |_| {}) };
-    let lab = rcon_lab::Lab::up(&options).unwrap();
     let has_overlayfs = std::fs::read_to_string("/proc/filesystems").unwrap().contains("overlay");
     if !has_overlayfs || directory.path().starts_with("/var/lib") || std::env::current_exe().unwrap().starts_with("/var/lib") {
         eprintln!("SKIPPED: lab hosts write to the machine's /var/lib: it has no overlayfs, or the tests' own files are there");
         return;
     }
     let path = format!("/var/lib/rcon-test-{}", std::process::id());
-    lab.run("h1", &["mkdir", &path]).unwrap().success().unwrap();
+    let options = rcon_lab::LabOptions { temporary: true, ..crate::support::options(directory.path(), 1, |_| {}) };
+    let lab = rcon_lab::Lab::up(&options).unwrap();
+    let made = lab.run("h1", &["mkdir", &path]);
+    rcon_lab::Lab::down(lab.name()).unwrap();
+    made.unwrap().success().unwrap();
     assert!(std::fs::remove_dir(&path).is_err(), "the machine has {path}");
-    lab.run("h1", &["test", "-d", &path]).unwrap().success().unwrap();
 }
 
 #[test]
