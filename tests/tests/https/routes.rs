@@ -78,34 +78,35 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
     assert_eq!(h1.tasks("web").unwrap().into_iter().map(|task| task.id).collect::<Vec<_>>(), [task]);
 }
 
+/// Deploys the stack `app`, whose one service listens on port 80, with a route to `port`.
+fn deploy_to_port(cluster: &Cluster, host: &str, service: &str, port: u16, flags: &str) -> anyhow::Result<String> {
+    let file = cluster.lab.directory().join("compose.yaml");
+    let deploy = json!({"update_config": {"monitor": "500ms"}, "x-rcon": {"routes": [route("a.test", port)]}});
+    std::fs::write(&file, json!({"services": {service: {"image": IMAGE, "command": SERVER, "deploy": deploy}}}).to_string())?;
+    cluster.rconctl(host).line(&format!("stack deploy --resolve-image never -c {} {flags} app", file.display()))
+}
+
 #[test]
 fn a_rollback_skips_a_deploy_with_a_wrong_port_and_a_renamed_service_is_told_to_prune() {
     if !machine_can() {
         return;
     }
     let cluster = cluster_of(vec![HostOptions::default()]);
-    let (h1, file) = (cluster.rconctl("h1"), cluster.lab.directory().join("compose.yaml"));
-    let deploy = |service: &str, port, flags: &str| {
-        let deploy = json!({"update_config": {"monitor": "500ms"}, "x-rcon": {"routes": [route("a.test", port)]}});
-        std::fs::write(&file, json!({"services": {service: {"image": IMAGE, "command": SERVER, "deploy": deploy}}}).to_string()).unwrap();
-        h1.line(&format!("stack deploy --resolve-image never -c {} {flags} app", file.display()))
-    };
+    let h1 = cluster.rconctl("h1");
+    let deploy = |service: &str, port, flags: &str| deploy_to_port(&cluster, "h1", service, port, flags);
     for (port, status) in [(80, "200"), (81, "502"), (82, "502")] {
         deploy("web", port, "--detach=false").unwrap();
         wait_for_status(&cluster, "h1", "a.test", status);
     }
+    assert!(h1.fail(&["stack", "rollback", "web"]).unwrap().contains("`rconctl service rollback app_web` undoes its last update"));
     h1.line("stack rollback app").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
 
-    // The same with a reboot, and so a new leader, between the two mistakes.
+    // The same with a reboot between the two mistakes. The task may be in any state when the second one comes.
     deploy("web", 81, "--detach=false").unwrap();
     cluster.lab.off("h1").unwrap();
     cluster.lab.on("h1").unwrap();
-    eventually("a new task waits for the port", || {
-        let tasks = h1.tasks("app_web")?;
-        ensure!(tasks.iter().any(|task| task.error.contains("waiting for the task to listen")), "{tasks:?}");
-        Ok(())
-    });
+    cluster.wait_until_whole(1);
     deploy("web", 82, "--detach").unwrap();
     h1.line("stack rollback app").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
@@ -114,6 +115,30 @@ fn a_rollback_skips_a_deploy_with_a_wrong_port_and_a_renamed_service_is_told_to_
     assert!(refusal.contains("if `app_site` replaces `app_web`, deploy with --prune"), "{refusal}");
     deploy("site", 80, "--detach=false --prune").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
+}
+
+#[test]
+fn a_new_leader_skips_a_deploy_with_a_wrong_port_too() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::up(3);
+    ["h1", "h2", "h3"].into_iter().for_each(|host| cluster.import_image(host));
+    for (port, status) in [(80, "200"), (81, "502")] {
+        deploy_to_port(&cluster, "h1", "web", port, "--detach=false").unwrap();
+        wait_for_status(&cluster, "h1", "a.test", status);
+    }
+    let leader = cluster.rconctl("h1").leader().unwrap();
+    let other = if leader == "h2" { "h3" } else { "h2" };
+    cluster.lab.off(&leader).unwrap();
+    eventually("another manager leads", || {
+        ensure!(cluster.rconctl(other).leader()? != leader);
+        Ok(())
+    });
+    deploy_to_port(&cluster, other, "web", 82, "--detach").unwrap();
+    cluster.rconctl(other).line("stack rollback --detach app").unwrap();
+    cluster.lab.on(&leader).unwrap();
+    wait_for_status(&cluster, other, "a.test", "200");
 }
 
 #[test]

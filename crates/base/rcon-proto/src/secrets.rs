@@ -110,6 +110,14 @@ impl v1::ServiceSpec {
         }
         spec
     }
+
+    /// The same specification with version 0 of every secret and config, for comparisons that ignore their versions.
+    #[must_use]
+    pub fn without_secret_versions(&self) -> Self {
+        let mut spec = self.clone();
+        spec.task.iter_mut().flat_map(|task| &mut task.secrets).for_each(|used| used.data_version = 0);
+        spec
+    }
 }
 
 impl v1::Template {

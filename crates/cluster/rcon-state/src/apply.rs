@@ -13,6 +13,7 @@ mod network;
 mod node;
 mod policy;
 mod port;
+mod rollback_target;
 mod route;
 mod route_options;
 mod secret;

@@ -36,7 +36,7 @@ pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};
 pub use mesh::{MeshBackend, MeshFilter};
 pub use routes::matching_route;
-pub use stacks::{RollbackStep, SKIPPABLE_DEPLOY_MS};
+pub use stacks::{RollbackStep, SKIPPABLE_DEPLOY_MS, has_unconfirmed_routes};
 pub use state::State;
 pub use volumes::{Claimed, CopyState, Inventory};
 pub use workloads::{Slot, TaskCounts};

@@ -10,6 +10,12 @@ use crate::{State, workloads::service_name};
 /// Failed deploys and updates that have stayed for this long are in use, so a rollback does not skip them.
 pub const SKIPPABLE_DEPLOY_MS: u64 = 24 * 3_600_000;
 
+/// Whether a recent update has moved the service's routes to ports on which no task has listened since.
+#[must_use]
+pub const fn has_unconfirmed_routes(service: &v1::Service, now_ms: u64) -> bool {
+    service.routes_unconfirmed_ms != 0 && now_ms < service.routes_unconfirmed_ms.saturating_add(SKIPPABLE_DEPLOY_MS)
+}
+
 /// What the rollback of a stack does to one service.
 #[derive(Debug)]
 pub struct RollbackStep<'a> {

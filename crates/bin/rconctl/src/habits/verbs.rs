@@ -42,6 +42,7 @@ pub fn for_service(verb: &str, service: &str) -> Option<String> {
         "stop" | "kill" | "pause" => format!("`rconctl service scale {service}=0` stops its tasks"),
         "start" | "unpause" => format!("`rconctl service scale {service}=1` sets how many of its tasks run"),
         "rm" => format!("`rconctl service rm {service}` removes it"),
+        "rollback" => format!("`rconctl service rollback {service}` undoes its last update"),
         "inspect" | "port" => format!("`rconctl service inspect --pretty {service}` shows its settings"),
         "update" => format!("`rconctl service update --help` lists what can be changed in {service}"),
         _ => return None,

@@ -65,6 +65,7 @@ fn service(service: &mut v1::Service) {
         ports: _,
         change: _,
         released_addresses: _,
+        routes_unconfirmed_ms: _,
         mesh_routes: _,
     } = service;
     spec.iter_mut().for_each(service_spec);

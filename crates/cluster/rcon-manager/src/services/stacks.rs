@@ -3,14 +3,12 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
 use rcon_proto::{
     convert,
     services::{DEFAULT_MONITOR_MS, STACK_ROLLBACK_LEVEL},
     v1::{self, RestartCondition, ServiceChange, TaskCause, TaskState, UpdateState, op::Op},
 };
-use rcon_state::{RollbackStep, SKIPPABLE_DEPLOY_MS, State};
+use rcon_state::{RollbackStep, SKIPPABLE_DEPLOY_MS, State, has_unconfirmed_routes};
 use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::{Preview, changes::with_warnings, cluster_ports};
@@ -61,11 +59,15 @@ fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
     let has_failed_for = |name: &String| {
         let stored = state.service_by_name(name).and_then(|id| Some((id, state.service(id)?)));
         let Some((id, service)) = stored.filter(|(_, service)| service.spec_version > saved.version) else { return true };
-        // Otherwise the service's latest update is a later one than the deploy's.
-        let is_saved = |spec: Option<&v1::ServiceSpec>| saved.services.iter().any(|saved| saved.spec.as_ref() == spec);
+        // Otherwise the service's latest update is a later one than the deploy's. New secrets are an update before the deploy's own.
+        let is_saved = |spec: Option<&v1::ServiceSpec>| {
+            let before = saved.services.iter().flat_map(|saved| &saved.spec).find(|saved| saved.name == *name);
+            before.zip(spec).is_some_and(|(before, spec)| before.without_secret_versions() == spec.without_secret_versions())
+        };
         let update = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
         let is_unproven = match (service.change(), update) {
             (ServiceChange::AutomaticRollback, _) => return is_saved(service.spec.as_ref()),
+            _ if has_unconfirmed_routes(service, now_ms) => return saved.skips_deploy || is_saved(service.previous_spec.as_ref()),
             (ServiceChange::Update, Some(UpdateState::Paused)) => is_saved(service.previous_spec.as_ref()),
             (ServiceChange::Update, Some(UpdateState::Updating)) => saved.skips_deploy || is_saved(service.previous_spec.as_ref()),
             (ServiceChange::Update, _) => service.spec.as_ref().is_some_and(runs_once),
@@ -73,26 +75,9 @@ fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
             _ => false,
         };
         // A first deploy has no better predecessor.
-        !saved.services.is_empty()
-            && ((is_unproven && !works(state, id, service, now_ms)) || has_broken_its_routes(state, saved, id, service))
+        is_unproven && !saved.services.is_empty() && !works(state, id, service, now_ms)
     };
     now_ms < saved.saved_ms.saturating_add(SKIPPABLE_DEPLOY_MS) && (!saved.pruned.is_empty() || saved.changed.iter().any(has_failed_for))
-}
-
-/// Whether the service had routes to other ports, and no task listens on any of the new ones. Such a deploy converges, but takes the site down.
-fn has_broken_its_routes(state: &State, saved: &v1::SavedStack, id: ServiceId, service: &v1::Service) -> bool {
-    let ports = |spec: &v1::ServiceSpec| BTreeSet::from_iter(spec.routes.iter().map(|route| route.port).filter(|port| *port != 0));
-    let Some(spec) = &service.spec else { return false };
-    let Some(old) = saved.services.iter().flat_map(|saved| &saved.spec).find(|old| old.name == spec.name) else { return false };
-    let (before, now) = (ports(old), ports(spec));
-    let lacks_all = |task: &v1::Task| {
-        let report = task.status.as_ref().and_then(|status| status.listening.as_ref());
-        report.is_some_and(|report| now.iter().all(|port| report.missing.contains(port)))
-    };
-    // A replacement, as after a reboot, does not serve while it waits for such a port. A changed program may only be slow to open it.
-    let awaits_port = |task: &v1::Task| task.awaits_port() && old.task == spec.task;
-    let mut started = state.tasks_of_service(id).map(|(_, task)| task).filter(|task| task.is_serving() || awaits_port(task)).peekable();
-    !now.is_empty() && !before.is_subset(&now) && started.peek().is_some() && started.all(|task| awaits_port(task) || lacks_all(task))
 }
 
 /// A service in a crash loop has converged between its crashes, so after a failure its tasks must have run for a while.

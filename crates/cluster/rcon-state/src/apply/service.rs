@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     Message, convert,
-    services::{INGRESS_NETWORK, INGRESS_SUBNET, MAX_RESTART_DELAY_MS, SAFE_UPDATES_LEVEL},
+    services::{INGRESS_NETWORK, INGRESS_SUBNET, SAFE_UPDATES_LEVEL},
     v1::{self, ServiceChange, TaskState},
 };
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
@@ -52,8 +52,7 @@ impl Transition {
         let (spec, previous_spec) = match update.change() {
             ServiceChange::Update
                 if self.state.feature_level() >= SAFE_UPDATES_LEVEL
-                    && (update.keep_previous_spec
-                        || (keeps_rollback_target(&old, update.spec.as_ref()) && !self.has_proven_itself(&old))) =>
+                    && (update.keep_previous_spec || self.keeps_rollback_target(&old, update.spec.as_ref())) =>
             {
                 (update.spec.clone(), old.previous_spec.clone())
             }
@@ -177,6 +176,7 @@ impl Transition {
         }
         service.ports = self.allocate_ports(id, &spec)?;
         self.check_routes(id, &spec, &service.ports)?;
+        service.routes_unconfirmed_ms = self.routes_unconfirmed_ms(id, &service);
         service.mesh_routes = self.allocate_route_ports(id, &spec, &service.ports)?;
         let addresses = self.allocate_addresses(&service, &spec)?;
         let earlier = std::mem::replace(&mut service.addresses, addresses);
@@ -243,22 +243,8 @@ impl Transition {
         }
     }
 
-    /// Whether all tasks of a service have run its current template for so long that neither the update nor the restart policy would
-    /// count a crash against it. Nothing ends the pause of an update that recovered.
-    pub(super) fn has_proven_itself(&self, service: &v1::Service) -> bool {
-        let monitor_ms = service.spec.as_ref().and_then(|spec| spec.update?.monitor_ms).unwrap_or(0);
-        let window_ms = service.spec.as_ref().and_then(|spec| spec.task.as_ref()?.restart).map_or(0, |policy| policy.window_ms);
-        let stable_ms = monitor_ms.max(window_ms).max(MAX_RESTART_DELAY_MS);
-        let tasks = ServiceId::from_slice(&service.id).into_iter().flat_map(|id| self.state.tasks_of_service(id)).map(|(_, task)| task);
-        let mut wanted = tasks.filter(|task| task.is_active() && !task.is_meant_to_stop()).peekable();
-        let is_proven = |task: &v1::Task| {
-            task.template_id == service.template_id && task.is_serving() && task.running_ms.saturating_add(stable_ms) <= self.time_ms
-        };
-        wanted.peek().is_some() && wanted.all(is_proven)
-    }
-
     /// No node is told of a service's status.
-    fn write_status(&mut self, id: ServiceId, old: v1::Service, status: Option<v1::ServiceStatus>) {
+    pub(super) fn write_status(&mut self, id: ServiceId, old: v1::Service, status: Option<v1::ServiceStatus>) {
         self.state.workloads.services.insert(id, Arc::new(v1::Service { version: self.index, status, ..old }));
         self.dirty.keys.insert(ObjectKey::Service(id));
     }
@@ -280,22 +266,5 @@ impl Transition {
         for (slot, _) in self.state.pins(id).collect::<Vec<_>>() {
             self.state.workloads.pins.remove(&(id, slot));
         }
-    }
-}
-
-/// Whether an update leaves the previous specification alone, because the current one is not known to work.
-///
-/// That holds after a failed update, and during an update that `new` only continues: with the same tasks, but for their secrets' versions.
-pub(super) fn keeps_rollback_target(old: &v1::Service, new: Option<&v1::ServiceSpec>) -> bool {
-    let tasks = |spec: &v1::ServiceSpec| {
-        let mut task = spec.task.clone().unwrap_or_default();
-        task.secrets.iter_mut().for_each(|used| used.data_version = 0);
-        (task, spec.endpoint.clone())
-    };
-    let is_update = old.change() == ServiceChange::Update && old.previous_spec.is_some();
-    match old.status.as_ref().and_then(|status| status.update.as_ref()).filter(|_| is_update).map(v1::UpdateStatus::state) {
-        Some(v1::UpdateState::Paused) => true,
-        Some(v1::UpdateState::Updating) => old.spec.as_ref().map(tasks) == new.map(tasks),
-        _ => false,
     }
 }

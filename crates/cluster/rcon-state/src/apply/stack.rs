@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rcon_proto::{convert, v1};
 use rcon_types::ServiceId;
 
-use super::{Halt, Transition, login::image_of, service::keeps_rollback_target};
+use super::{Halt, Transition, login::image_of};
 use crate::{
     RollbackStep, SKIPPABLE_DEPLOY_MS,
     error::Refusal,
@@ -34,7 +34,7 @@ impl Transition {
         let has_failed = |service: &v1::Service| {
             let is_recent = self.time_ms < service.updated_ms.saturating_add(SKIPPABLE_DEPLOY_MS);
             let is_replaced = deploy.changed.iter().any(|name| name == service_name(service));
-            is_recent && is_replaced && keeps_rollback_target(service, None) && !self.has_proven_itself(service)
+            is_recent && is_replaced && self.keeps_rollback_target(service, None)
         };
         let saved = old.filter(|_| save.keep_services).cloned().unwrap_or_else(|| self.capture_stack(&deploy.stack, has_failed));
         let earlier = saved.deployed.iter().filter(|name| !deploy.changed.contains(name) && self.state.service_by_name(name).is_some());

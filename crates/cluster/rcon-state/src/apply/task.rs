@@ -115,6 +115,7 @@ impl Transition {
         if task.state() == TaskState::Rejected {
             self.unpin_unused(&task)?;
         }
+        self.confirm_routes(&task);
         self.write_task(task)
     }
 

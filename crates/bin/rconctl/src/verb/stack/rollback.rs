@@ -9,7 +9,7 @@ use rcon_proto::v1;
 use rcon_types::FailureKind;
 
 use super::{
-    label_filter, stack_name,
+    existing_services, label_filter, stack_name,
     wait::{Waiting, until_served},
 };
 use crate::{
@@ -55,7 +55,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     };
     let request = v1::RollbackStackRequest { stack: stack.clone(), dry_run: args.dry_run, force: args.force };
     let answer = Box::pin(agent.services().rollback_stack(request)).await;
-    let done = answer.map_err(|status| in_doubt(older_daemon::explain(status, "stack rollback")))?.into_inner();
+    let done = match answer.map_err(|status| older_daemon::explain(status, "stack rollback")) {
+        Ok(done) => done.into_inner(),
+        Err(report) if report.kind() == FailureKind::NotFound => return Err(existing_services(agent, stack).await.err().unwrap_or(report)),
+        Err(report) => return Err(in_doubt(report)),
+    };
     line(describe(&args, &done))?;
     warnings(&done.warnings);
     if args.dry_run || args.detach {

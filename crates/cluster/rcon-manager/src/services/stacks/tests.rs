@@ -1,5 +1,7 @@
 //! Deploys and rollbacks on the real state machine.
 
+mod routes;
+
 use rcon_proto::{
     convert,
     services::STACK_LABEL,
@@ -131,6 +133,30 @@ fn a_failed_or_interrupted_deploy_is_no_rollback_target() {
         deploy(&mut fixture, &version("3"));
         assert_eq!(roll_back(&mut fixture), version(expected), "{ending}");
     }
+}
+
+#[test]
+fn a_failed_deploy_is_skipped_as_a_whole_although_it_has_changed_a_secret_first() {
+    let mut fixture = Fixture::new();
+    let id = fixture.add_secret("key", "1");
+    let version = |image, data_version| {
+        let mut web = v1::ServiceSpec { replicas: Some(1), ..spec("web", image) };
+        let used = v1::SecretReference { name: "key".to_owned(), secret_id: convert::id_bytes(id), data_version, ..Default::default() };
+        web.task.as_mut().unwrap().secrets.push(used);
+        [spec("other", image), web]
+    };
+    deploy(&mut fixture, &version("1", 1));
+    let [other, web] = version("broken", 2);
+    begin(&mut fixture, &[other.clone(), web.clone()]);
+    let v1::Service { id: service_id, spec_version, .. } = service(&fixture, "web");
+    let secret = Some(v1::Secret { labels: web.labels.clone(), ..fixture.state.secret(id).unwrap().clone() });
+    let data = Some(v1::SecretData { data: "2".into(), ..Default::default() });
+    let updated_services = vec![v1::SetServiceStatus { service_id, spec_version, status: None }];
+    fixture.apply(vec![Op::PutSecret(v1::PutSecret { secret, data, updated_services, ..Default::default() })]);
+    store(&mut fixture, other);
+    change(&mut fixture, web, ServiceChange::Update, UpdateState::Paused);
+    deploy(&mut fixture, &version("3", 2));
+    assert_eq!(roll_back(&mut fixture), version("1", 1));
 }
 
 #[test]
