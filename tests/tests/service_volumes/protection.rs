@@ -106,6 +106,24 @@ fn an_export_without_a_quorum_warns_that_other_copies_are_unknown() {
 }
 
 #[test]
+fn an_export_on_a_worker_without_a_manager_or_on_a_locked_manager_warns_too() {
+    let Some(cluster) = cluster(2) else { return };
+    let (h1, h2, archive) = (cluster.rconctl("h1"), cluster.rconctl("h2"), lab_file(&cluster, "data.tar"));
+    for host in [h1, h2] {
+        host.line(&format!("run --rm --network none -v data:/data {IMAGE} touch /data/file")).unwrap();
+        assert_eq!(host.finish(&["volume", "export", "-o", &archive, "data"]).unwrap().stderr, "");
+    }
+    h1.line("swarm update --autolock").unwrap();
+    cluster.lab.kill("h1", None).unwrap();
+    cluster.lab.start("h1").unwrap();
+    for host in [h1, h2] {
+        for line in [format!("volume export -o {archive} data").as_str(), "volume clone data copy"] {
+            says(host, line, true, "could not check whether services use volume `data` on other nodes");
+        }
+    }
+}
+
+#[test]
 fn the_remedies_for_a_mistaken_forget_and_for_a_late_import_work() {
     let Some(cluster) = cluster(2) else { return };
     let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));

@@ -38,13 +38,7 @@ impl ServiceVolumes {
 
     /// Those of `names` that an existing service would use again. None on a host that is in no cluster.
     pub async fn needed(&self, names: &[String]) -> Result<Option<BTreeMap<String, v1::NeededVolume>>, Failure> {
-        let Some(view) = self.membership.view() else {
-            // A locked manager, or a node that could not rejoin, still belongs to its cluster.
-            return self.membership.troubles().pop().map_or(Ok(None), Err);
-        };
-        if *view.removed.borrow() {
-            return Ok(None);
-        }
+        let Some(view) = self.view()? else { return Ok(None) };
         let mut needed = BTreeMap::new();
         for batch in names.chunks(VOLUME_LOOKUP_BATCH) {
             let found = ask(&view, v1::FindNeededVolumesRequest { names: batch.to_vec(), ..Default::default() }).await?;
@@ -58,8 +52,9 @@ impl ServiceVolumes {
         Ok(self.copies(name).await?.and_then(|(copies, own)| Elsewhere::among(copies, &own)))
     }
 
-    /// The warning for a command that reads this host's volume, if slots use other copies instead of it or besides it.
-    pub(crate) async fn other_copies_warning(&self, name: &str, hostname: &str) -> Option<String> {
+    /// The warning for a command that reads this host's volume, if slots use other copies instead of it, or if that is unknown.
+    /// Unless the user has chosen this node, it also names the copies that slots use besides it.
+    pub(crate) async fn source_warning(&self, name: &str, hostname: &str, is_chosen: bool) -> Option<String> {
         let only_here = format!("this command uses only the copy on node {hostname}");
         let (mut copies, own) = match self.copies(name).await {
             Ok(found) => found?,
@@ -72,20 +67,33 @@ impl ServiceVolumes {
         };
         let is_used_here = copies.iter().any(|copy| copy.node_id == own && !copy.slots.is_empty());
         copies.retain(|copy| copy.node_id != own);
-        let others = Elsewhere::among(copies, &own)?;
+        let others = Elsewhere::among(copies, &own).filter(|_| !(is_used_here && is_chosen))?;
         Some(if is_used_here { format!("{}; {only_here}", others.message) } else { others.warning() })
     }
 
     /// The recorded copies of a volume, and this node's id.
     async fn copies(&self, name: &str) -> Result<Option<(Vec<v1::VolumeView>, Bytes)>, Failure> {
-        let Some(view) = self.membership.view().filter(|view| !*view.removed.borrow() && !name.is_empty()) else { return Ok(None) };
-        let copies = match self.engine.volume_content(name).await? {
-            Some(VolumeContent::External) => Vec::new(),
+        if name.is_empty() {
+            return Ok(None);
+        }
+        let content = self.engine.volume_content(name).await?;
+        if content == Some(VolumeContent::External) {
+            return Ok(None);
+        }
+        let Some(view) = self.view()? else { return Ok(None) };
+        let copies = match content {
             _ if self.is_manager() => in_time(Box::pin(self.control.recorded_volumes(name))).await?,
             Some(_) => ask(&view, v1::FindNeededVolumesRequest { locate: name.to_owned(), ..Default::default() }).await?.copies,
             None => Vec::new(),
         };
         Ok(Some((copies, id_bytes(view.identity.node_id()))))
+    }
+
+    /// None on a host that is in no cluster. A locked manager, or a node that could not rejoin, still belongs to its cluster.
+    fn view(&self) -> Result<Option<View>, Failure> {
+        let Some(view) = self.membership.view() else { return self.membership.troubles().pop().map_or(Ok(None), Err) };
+        let is_removed = *view.removed.borrow();
+        Ok((!is_removed).then_some(view))
     }
 
     /// Whether this node is a manager.

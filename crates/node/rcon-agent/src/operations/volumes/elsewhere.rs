@@ -24,11 +24,9 @@ impl Volumes {
         let summary = self.engine.volume_summary(name).await?;
         let refusal: Failure = match &summary {
             Some(summary) if matches!(summary.content, VolumeContent::Data | VolumeContent::External) => {
-                // Each slot may have its own copy, and the user has not chosen this one.
-                if self.services.is_manager() && !self.is_addressed() {
-                    return Ok(Vec::from_iter(self.services.other_copies_warning(name, &self.hostname).await));
-                }
-                return Ok(self.services.elsewhere(name).await.ok().flatten().iter().map(Elsewhere::warning).collect());
+                // On a worker, the user has chosen the node by logging in to it.
+                let is_chosen = self.is_addressed() || !self.services.is_manager();
+                return Ok(Vec::from_iter(self.services.source_warning(name, &self.hostname, is_chosen).await));
             }
             Some(_) => Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` has no data on node {}", self.hostname)),
             None => rcon_engine::EngineError::UnknownVolume(name.to_owned()).into(),
