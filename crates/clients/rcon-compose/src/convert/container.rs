@@ -48,7 +48,8 @@ pub fn check_templates(field: Field<'_>, part: &v1::CreateContainerRequest) {
 fn image(service: Field<'_>) -> String {
     let image = service.get("image").string();
     if image.is_empty() && service.peek("build").is_none() {
-        service.error("the service has no image", "add `image` or `build`");
+        service
+            .error("the service has no image", "add `image` or `build`; if this file overrides another, give both: `-c BASE -c OVERRIDE`");
     }
     image
 }

@@ -87,7 +87,14 @@ fn entries(flag: &str, list: &v1::StringList, normal: impl Fn(&str) -> Result<St
     if list.values.len() > MAX_LIST_ENTRIES || list.values.iter().any(|text| text.len() > MAX_ENTRY_BYTES) {
         return Err(invalid(format!("{flag}: there can be {MAX_LIST_ENTRIES} values of at most {MAX_ENTRY_BYTES} bytes")));
     }
-    let entry = |text: &String| normal(text).map_err(|why| invalid(format!("{flag}: `{}`: {why}", text.escape_debug())));
+    let entry = |text: &String| {
+        let values: Vec<&str> = text.split([',', ' ', '\n']).filter(|value| !value.is_empty()).collect();
+        let is_list = || values.len() > 1 && values.iter().all(|value| normal(value).is_ok());
+        normal(text).map_err(|why| Failure {
+            hint: is_list().then(|| format!("repeat {flag} for each value")),
+            ..invalid(format!("{flag}: `{}`: {why}", text.escape_debug()))
+        })
+    };
     let mut entries = list.values.iter().map(entry).collect::<Result<Vec<_>, _>>()?;
     entries.sort();
     entries.dedup();
@@ -142,6 +149,15 @@ mod tests {
         let cleared = changed(Some(&set), &v1::IngressUpdate { trusted_proxies: list(&[]), ..Default::default() }).unwrap().unwrap();
         assert_eq!((cleared.acme_email.as_str(), cleared.trusted_proxies.len()), ("ops@example.org", 0));
         assert_eq!(changed(Some(&cleared), &v1::IngressUpdate { acme_email: Some(String::new()), ..Default::default() }), Ok(None));
+    }
+
+    #[test]
+    fn several_subnets_in_one_value_are_told_to_repeat_the_flag() {
+        let hint = |text| changed(None, &v1::IngressUpdate { trusted_proxies: list(&[text]), ..Default::default() }).unwrap_err().hint;
+        for text in ["192.0.2.0/24,2001:db8::1", "192.0.2.0/24, 198.51.100.7", "192.0.2.0/24\n198.51.100.7\n"] {
+            assert_eq!(hint(text).as_deref(), Some("repeat --trusted-proxy for each value"), "{text}");
+        }
+        assert_eq!(hint("my proxy"), None);
     }
 
     #[test]

@@ -54,7 +54,7 @@ fn empty_replacement(state: &State, spec: &v1::ServiceSpec, old: &str, new: &v1:
     let may_have_data = new.is_external() || new.name.contains("{{") || exists(&new.name);
     (exists(old) && !may_have_data).then(|| {
         format!(
-            "service `{}` gets the new, empty volume `{}` in place of `{}`, which keeps the data; to use that again, change the name back",
+            "service `{}` gets the new, empty volume `{}` in place of `{}`, which keeps any data; to use that again, change the name back",
             spec.name,
             new.name.escape_debug(),
             old.escape_debug()

@@ -114,6 +114,7 @@ impl<'a> Readiness<'a> {
                 |(ports, limit)| format!("{} like the service's other tasks, for up to {} s", port_list(&ports), limit.as_secs()),
             );
             status.error = one_line(&format!("waiting for the task to listen on {awaited}; {}", self.found.describe()));
+            status.hint = loopback_hint(&self.found).unwrap_or_default().to_owned();
         }
         status
     }
@@ -130,17 +131,18 @@ impl<'a> Readiness<'a> {
         };
         if !found.missing.is_empty() {
             status.error = format!("the task does not listen on {}; {}", port_list(&found.missing), found.describe());
-            status.hint = String::from(if found.missing.iter().any(|port| found.loopback.contains(port)) {
-                "make the program listen on 0.0.0.0"
-            } else {
-                "unless it is still starting, correct the port of the route or the target of the published port"
-            });
+            let wrong_port = "unless it is still starting, correct the port of the route or the target of the published port";
+            status.hint = loopback_hint(&found).unwrap_or(wrong_port).to_owned();
         }
         // After the last route is removed, a report without missing ports clears the warning.
         status.listening =
             (!self.awaited.is_empty() || !found.ports.is_empty() || self.assigned.task.listening().is_some()).then(|| Box::new(found));
         status
     }
+}
+
+fn loopback_hint(found: &v1::ListeningPorts) -> Option<&'static str> {
+    found.missing.iter().any(|port| found.loopback.contains(port)).then_some("make the program listen on 0.0.0.0")
 }
 
 /// Whether two reports differ at most in ephemeral ports beside others.

@@ -132,7 +132,9 @@ fn a_task_has_the_leaders_time_to_listen_and_never_runs_without_a_required_port(
     assert!(!runs(new(&[], 29)) && runs(new(&[], 30)) && !runs(new(&[80], 9_999)));
     assert_eq!(new(&[80], 0).sockets(80, 0).next(), (Some(TaskState::Running), Action::ReadSockets { pid: 7, pause: LISTENER_POLL.0 }));
     assert!(runs(new(&[], 30).health(HealthStatus::Healthy)) && !runs(new(&[], 0).health(HealthStatus::Healthy)));
-    assert!(!runs(new(&[], 0).sockets(80, 0).with(|case| case.observed.sockets.as_mut().unwrap().loopback = [80].into())));
+    let on_loopback = |age_s| new(&[], age_s).sockets(80, 0).with(|case| case.observed.sockets.as_mut().unwrap().loopback = [80].into());
+    assert!(!runs(on_loopback(0)));
+    assert_eq!(on_loopback(29).step().status.unwrap().hint, "make the program listen on 0.0.0.0");
     assert!(!runs(new(&[80], 9).with(|case| case.task.set_desired_state(TaskState::Shutdown))));
 }
 

@@ -42,7 +42,8 @@ pub async fn fetch(own: &Agent, hosts: &[String], wanted: Option<&str>, keys: &[
         sources.push((host.as_str(), agent, names));
     }
     let all: BTreeSet<&BackupName> = sources.iter().flat_map(|(_, _, names)| names).collect();
-    let name = choose(&all, wanted.as_ref())?;
+    let holders = |name: &BackupName| Vec::from_iter(sources.iter().filter(|source| source.2.contains(name)).map(|source| source.0));
+    let name = choose(&all, wanted.as_ref(), |name| holders(name).join(", "))?;
     let mut causes = Vec::new();
     for (host, agent, _) in sources.iter().filter(|(_, _, names)| names.contains(name)) {
         match Box::pin(download(agent, name, keys)).await {
@@ -60,13 +61,18 @@ pub async fn fetch(own: &Agent, hosts: &[String], wanted: Option<&str>, keys: &[
     Err(Failure { causes, ..Failure::new(FailureKind::InvalidArgument, format!("could not restore {name}")) }.hint(hint).into())
 }
 
-fn choose<'a>(all: &BTreeSet<&'a BackupName>, wanted: Option<&BackupName>) -> Result<&'a BackupName, Failure> {
+/// `holders` names the hosts that have a backup.
+fn choose<'a>(
+    all: &BTreeSet<&'a BackupName>,
+    wanted: Option<&BackupName>,
+    holders: impl Fn(&BackupName) -> String,
+) -> Result<&'a BackupName, Failure> {
     let matching = all.iter().copied().filter(|name| wanted.is_none_or(|wanted| wanted == *name));
     let newest: BTreeMap<&str, &'a BackupName> = matching.map(|name| (name.cluster.as_str(), name)).collect();
     if newest.len() > 1 {
-        let names: Vec<String> = newest.values().map(ToString::to_string).collect();
+        let names: Vec<String> = newest.values().map(|name| format!("{name} (on {})", holders(name))).collect();
         let failure = Failure::new(FailureKind::InvalidArgument, "these hosts have backups of several clusters");
-        return Err(failure.hint(format!("add the name of the one to restore: {}", names.join(" or "))));
+        return Err(failure.hint(format!("add the name of the one to restore, as the last argument: {}", names.join(" or "))));
     }
     let last = newest.into_values().next().ok_or_else(|| {
         let what = if wanted.is_some() { "that backup" } else { "an automatic backup" };
@@ -93,12 +99,18 @@ async fn download(agent: &Agent, name: &BackupName, keys: &[PrivateKey]) -> Resu
 mod tests {
     use super::*;
 
+    fn choose<'a>(all: &BTreeSet<&'a BackupName>, wanted: Option<&BackupName>) -> Result<&'a BackupName, Failure> {
+        super::choose(all, wanted, |name| format!("host-{}", name.cluster))
+    }
+
     #[test]
     fn the_newest_backup_is_chosen_only_within_one_cluster() {
         let [old, new, other] =
             ["a_1_9", "a_1_10", "b_1_1"].map(|id| format!("2026-01-02T030405Z_{id}_change.age").parse::<BackupName>().unwrap());
         assert_eq!(choose(&[&new, &old].into(), None).unwrap(), &new);
-        assert!(choose(&[&new, &other].into(), None).unwrap_err().message.contains("several clusters"));
+        let refusal = choose(&[&new, &other].into(), None).unwrap_err();
+        assert!(refusal.message.contains("several clusters"));
+        assert!(refusal.hint.unwrap().ends_with(&format!("{new} (on host-a) or {other} (on host-b)")));
         assert_eq!(choose(&[&new, &old, &other].into(), Some(&old)).unwrap(), &old);
         assert!(choose(&[&new].into(), Some(&old)).is_err());
     }
