@@ -41,7 +41,7 @@ fn the_tools_that_deploy_is_for_understand_it() {
     fs::write(directory.path().join("rcond.service"), unit).unwrap();
     if rcon_tests::machine_can() && Command::new("systemd-analyze").arg("--version").output().is_ok() {
         // It writes to /run, so it gets its own.
-        let verify = r#"mount -t tmpfs none /run && exec systemd-analyze verify "$0""#;
+        let verify = r#"mount --no-mtab -t tmpfs none /run && exec systemd-analyze verify "$0""#;
         check(Command::new("unshare").args(["-m", "sh", "-c", verify]).arg(directory.path().join("rcond.service")));
     } else {
         eprintln!("SKIPPED: the check of the unit needs namespaces and `systemd-analyze`, which `./dev test --only deploy` installs");

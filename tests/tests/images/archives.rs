@@ -8,11 +8,7 @@ use rcon_tests::{
     registry::{Layout, Registry, tool},
 };
 
-use super::{assert_changed, output, shell};
-
-fn skopeo(cluster: &Cluster, arguments: &[&str]) -> String {
-    cluster.lab.run("h1", &[&["skopeo"], arguments].concat()).unwrap().success().unwrap().trim().to_owned()
-}
+use super::{assert_changed, output, shell, skopeo};
 
 #[test]
 fn a_saved_image_is_read_by_others_and_comes_back_whole() {

@@ -7,7 +7,12 @@ mod lab_guard;
 mod logins;
 mod pulls;
 
-use rcon_tests::Rconctl;
+use rcon_tests::{Cluster, Rconctl};
+
+/// Runs skopeo on h1, which discards what it writes to its cache.
+fn skopeo(cluster: &Cluster, arguments: &[&str]) -> String {
+    cluster.lab.run("h1", &[&["skopeo"], arguments].concat()).unwrap().success().unwrap().trim().to_owned()
+}
 
 /// Runs an image's own command without a network.
 fn output(host: &Rconctl<'_>, image: &str) -> String {

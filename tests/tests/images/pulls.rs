@@ -22,7 +22,7 @@ fn what_others_pushed_is_pulled_and_what_is_pushed_keeps_its_digests() {
     let layout = Layout::make(&cluster.lab);
     let h1 = cluster.rconctl("h1");
     let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
-    let skopeo = |arguments: &[&str]| cluster.lab.run("h1", &[&["skopeo"], arguments].concat()).unwrap().success().unwrap();
+    let skopeo = |arguments: &[&str]| super::skopeo(&cluster, arguments);
     let digest = |image: &str| skopeo(&["inspect", "--tls-verify=false", "--format", "{{.Digest}}", &format!("docker://{image}")]);
     // Into a layout of its own: skopeo does not compress again what it finds at the other end.
     let zstd = format!("oci:{}:changed", cluster.lab.directory().join("zstd").display());

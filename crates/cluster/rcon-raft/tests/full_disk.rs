@@ -40,7 +40,8 @@ fn in_a_small_file_system<F: Future<Output = ()>>(body: impl FnOnce(PathBuf) -> 
     }
     let directory = tempfile::tempdir().unwrap();
     let test = std::thread::current().name().expect("a test runs on a thread with its name").to_owned();
-    let script = format!("mount -t tmpfs -o size=24m rcon-test {} && exec \"$0\" --exact {test} --nocapture", directory.path().display());
+    let script =
+        format!("mount --no-mtab -t tmpfs -o size=24m rcon-test {} && exec \"$0\" --exact {test} --nocapture", directory.path().display());
     let output = Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-c", &script])
         .arg(std::env::current_exe().unwrap())

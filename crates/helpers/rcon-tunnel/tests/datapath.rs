@@ -73,8 +73,10 @@ fn wg_show_knows_the_tunnel() {
     assert!(ask(b"set=1\nreplace_peers=true\n\n").starts_with("errno=1\n"));
     assert!(ask(b"get=1\n\n").contains("allowed_ip=100.96.0.2/32\n"));
     // `wg` looks in one directory only, so it gets one of its own in a mount namespace.
-    let show =
-        format!("mount -t tmpfs none /run && mkdir /run/wireguard && ln -s {} /run/wireguard/rcon.sock && wg show rcon", socket.display());
+    let show = format!(
+        "mount --no-mtab -t tmpfs none /run && mkdir /run/wireguard && ln -s {} /run/wireguard/rcon.sock && wg show rcon",
+        socket.display()
+    );
     let shown = run("unshare", &["-m", "sh", "-c", &show]);
     for part in ["public key:", "listening port: 51820", "endpoint: 10.9.0.2:51820", "allowed ips: 100.96.0.2/32", "latest handshake:"] {
         assert!(shown.contains(part), "{part}: {shown}");

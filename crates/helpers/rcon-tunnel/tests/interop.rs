@@ -11,7 +11,7 @@ struct OtherBackend(Child);
 impl OtherBackend {
     fn start(host: &Host, peer: &Host) -> Self {
         // Its configuration socket has a fixed place, so it gets a mount namespace of its own.
-        let script = "mount -t tmpfs none /run && mkdir /run/wireguard && exec wireguard-go -f wg0";
+        let script = "mount --no-mtab -t tmpfs none /run && mkdir /run/wireguard && exec wireguard-go -f wg0";
         let child =
             host.host.process("unshare").args(["-m", "sh", "-c", script]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let (pid, backend) = (child.id().to_string(), Self(child));

@@ -164,7 +164,7 @@ fn plan(name: &str, cgroups: &CgroupTree, directory: &Path, sysctls: Vec<(String
         hierarchies: cgroup::hierarchies()?,
         sysctls,
         disk: None,
-        volatile_var_lib: false,
+        volatile_directories: false,
         log: directory.join("host.log"),
     })
 }
@@ -173,7 +173,7 @@ fn boot(locked: &Locked, cgroups: &CgroupTree, plan: BootPlan) -> Result<Process
     cgroups.create()?;
     cgroups.create_seats()?;
     // Only the labs of tests: a person may install packages from a host.
-    let plan = BootPlan { volatile_var_lib: locked.record.owner.is_some(), ..plan };
+    let plan = BootPlan { volatile_directories: locked.record.owner.is_some(), ..plan };
     let text = serde_json::to_string(&plan).map_err(|error| LabError::Invalid(format!("the plan cannot be written: {error}")))?;
     let mut host = Command::new(locked.record.binaries.join("rcon-lab-host"));
     host.args(["boot", &text]);

@@ -19,23 +19,29 @@ fn a_host_has_its_own_name_processes_devices_run_directory_and_cgroup_root() {
 }
 
 #[test]
-fn what_a_host_of_a_temporary_lab_writes_to_var_lib_stays_on_that_host() {
+fn what_a_host_of_a_temporary_lab_writes_to_system_directories_stays_on_that_host() {
     if !machine_can() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
     let has_overlayfs = std::fs::read_to_string("/proc/filesystems").unwrap().contains("overlay");
-    if !has_overlayfs || directory.path().starts_with("/var/lib") || std::env::current_exe().unwrap().starts_with("/var/lib") {
-        eprintln!("SKIPPED: lab hosts write to the machine's /var/lib: it has no overlayfs, or the tests' own files are there");
-        return;
+    let (usable, skipped): (Vec<_>, Vec<_>) = ["/var/lib", "/var/cache", "/opt"].into_iter().partition(|place| {
+        let is_shared = directory.path().starts_with(place) || std::env::current_exe().unwrap().starts_with(place);
+        has_overlayfs && !is_shared && std::path::Path::new(place).is_dir()
+    });
+    for place in skipped {
+        eprintln!("SKIPPED: the overlay on {place}: it is missing, the tests' own files are there, or the machine has no overlayfs");
     }
-    let path = format!("/var/lib/rcon-test-{}", std::process::id());
+    let paths = Vec::from_iter(usable.iter().map(|place| format!("{place}/rcon-test-{}", std::process::id())));
     let options = rcon_lab::LabOptions { temporary: true, ..crate::support::options(directory.path(), 1, |_| {}) };
     let lab = rcon_lab::Lab::up(&options).unwrap();
-    let made = lab.run("h1", &["mkdir", &path]);
+    let made = Vec::from_iter(paths.iter().map(|path| lab.run("h1", &["mkdir", path])));
     rcon_lab::Lab::down(lab.name()).unwrap();
-    made.unwrap().success().unwrap();
-    assert!(std::fs::remove_dir(&path).is_err(), "the machine has {path}");
+    let on_machine = Vec::from_iter(paths.iter().filter(|path| std::fs::remove_dir(path).is_ok()));
+    assert!(on_machine.is_empty(), "the machine has {on_machine:?}");
+    for outcome in made {
+        outcome.unwrap().success().unwrap();
+    }
 }
 
 #[test]

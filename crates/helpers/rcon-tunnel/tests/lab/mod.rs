@@ -6,6 +6,7 @@ pub mod capture;
 pub mod speaker;
 
 use std::{
+    cell::Cell,
     fs::File,
     io::{Read, Write},
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -18,7 +19,8 @@ use std::{
 };
 
 use nix::{
-    sched::{CloneFlags, setns},
+    mount::{MsFlags, mount},
+    sched::{CloneFlags, setns, unshare},
     sys::{
         signal::{Signal, kill},
         wait::{WaitPidFlag, waitpid},
@@ -99,8 +101,19 @@ pub struct Namespace {
     pub name: String,
 }
 
+/// Gives this thread, and what it starts, an empty `/run`. `ip netns` then leaves nothing on the machine, even if the test is killed.
+fn make_run_private() {
+    thread_local!(static IS_PRIVATE: Cell<bool> = const { Cell::new(false) });
+    if !IS_PRIVATE.replace(true) {
+        unshare(CloneFlags::CLONE_NEWNS).unwrap();
+        mount(None::<&str>, "/", None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC, None::<&str>).unwrap();
+        mount(Some("tmpfs"), "/run", Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
+    }
+}
+
 impl Namespace {
     fn new(name: String) -> Self {
+        make_run_private();
         run("ip", &["netns", "add", &name]);
         let namespace = Self { name };
         namespace.ip("link set lo up");

@@ -124,7 +124,7 @@ impl Btrfs {
             Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
         };
         let made = run("mkfs.btrfs", &["--quiet".as_ref(), file.as_os_str()])
-            && run("mount", &["-o".as_ref(), "loop".as_ref(), file.as_os_str(), dir.as_os_str()]);
+            && run("mount", &["--no-mtab".as_ref(), "-o".as_ref(), "loop".as_ref(), file.as_os_str(), dir.as_os_str()]);
         if !made {
             eprintln!("SKIPPED: this takes mkfs.btrfs of Debian's btrfs-progs, and btrfs and loop devices in the kernel");
         }

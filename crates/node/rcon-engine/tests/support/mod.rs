@@ -89,7 +89,7 @@ impl Host {
             let output = std::process::Command::new(words[0]).args(&words[1..]).arg(last).output();
             output.is_ok_and(|output| output.status.success())
         };
-        run(make, &file) && run(&["mount", "-o", options, &file.display().to_string()], &self.data_dir())
+        run(make, &file) && run(&["mount", "--no-mtab", "-o", options, &file.display().to_string()], &self.data_dir())
     }
 
     pub fn data_dir(&self) -> PathBuf {

@@ -14,6 +14,8 @@ use crate::error::LabError;
 
 /// File systems below `/sys` that belong to the kernel as a whole and are mounted again.
 const KERNEL_WIDE: [&str; 7] = ["securityfs", "debugfs", "tracefs", "bpf", "configfs", "fusectl", "pstore"];
+/// Docker Engine, containerd, skopeo and Buildah write here whatever their options say.
+const VOLATILE: [&str; 3] = ["/var/lib", "/var/cache", "/opt"];
 
 pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
     let mounted = fs::read_to_string("/proc/self/mountinfo").map_err(|error| LabError::file("read", "/proc/self/mountinfo", error))?;
@@ -28,8 +30,8 @@ pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
         let _ = attach(kind, Path::new(point), safe, None);
     }
     mount_cgroups(plan, safe)?;
-    if plan.volatile_var_lib {
-        make_var_lib_volatile(plan)?;
+    if plan.volatile_directories {
+        VOLATILE.iter().try_for_each(|directory| make_volatile(plan, Path::new(directory)))?;
     }
     attach("tmpfs", Path::new("/run"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))?;
     if let Some((image, point, options)) = &plan.disk {
@@ -38,9 +40,9 @@ pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
     Ok(())
 }
 
-/// Docker Engine, skopeo and Buildah write to `/var/lib` whatever their options say. An overlay keeps that in memory.
-fn make_var_lib_volatile(plan: &BootPlan) -> Result<(), LabError> {
-    let (target, scratch) = (Path::new("/var/lib"), Path::new("/run"));
+/// Keeps what the host writes to a directory of the machine in memory, with an overlay.
+fn make_volatile(plan: &BootPlan, target: &Path) -> Result<(), LabError> {
+    let scratch = Path::new("/run");
     // The lab's own files, and those of its test, must stay shared with the machine.
     let shared = [plan.log.parent().map(Path::to_owned), Some(std::env::temp_dir()), std::env::current_exe().ok()];
     if shared.iter().flatten().flat_map(fs::canonicalize).any(|path| path.starts_with(target)) {
@@ -50,8 +52,9 @@ fn make_var_lib_volatile(plan: &BootPlan) -> Result<(), LabError> {
     for directory in ["/run/upper", "/run/work"] {
         fs::create_dir(directory).map_err(|error| LabError::file("make", directory, error))?;
     }
-    // A kernel without overlayfs can still run a lab.
-    let _ = attach("overlay", target, MsFlags::empty(), Some("lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work"));
+    let options = format!("lowerdir={},upperdir=/run/upper,workdir=/run/work", target.display());
+    // A machine without overlayfs, or without this directory, can still run a lab.
+    let _ = attach("overlay", target, MsFlags::empty(), Some(&options));
     umount2(scratch, MntFlags::MNT_DETACH).map_err(|error| LabError::file("unmount", scratch, error))
 }
 
