@@ -61,7 +61,7 @@ fn a_manager_says_on_which_node_the_volume_of_a_service_is() {
     create_on_h2(&cluster, "");
     let (location, export) = ("volume `data` of db.1 is on node h2", format!("volume export -o {archive} data"));
     says(h1, "volume inspect data", false, location);
-    says(h1, &export, false, "`rconctl volume export --node h2 data`");
+    says(h1, &export, false, "repeat the command on node h2, or run `rconctl volume export -o data.tar --node h2 data`");
     let docker = Docker::rcon(&cluster.lab, "h1");
     assert!(docker.request("GET", "/volumes/data", &Value::Null).unwrap().json()["message"].as_str().unwrap().contains(location));
 

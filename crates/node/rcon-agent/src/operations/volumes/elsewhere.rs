@@ -32,7 +32,7 @@ impl Volumes {
             None => rcon_engine::EngineError::UnknownVolume(name.to_owned()).into(),
         };
         match (self.services.elsewhere(name).await, summary) {
-            (Ok(Some(elsewhere)), _) => Err(redirection(refusal, elsewhere, "export", name)),
+            (Ok(Some(elsewhere)), _) => Err(redirection(refusal, elsewhere, &format!("export -o {name}.tar"), name)),
             (_, None) => Err(refusal),
             (_, Some(summary)) if matches!(summary.content, VolumeContent::Lost | VolumeContent::Filling) => {
                 Err(missing(name, Some(&summary)))
@@ -61,5 +61,5 @@ impl Volumes {
 fn redirection(mut failure: Failure, elsewhere: Elsewhere, command: &str, name: &str) -> Failure {
     failure.causes.push(elsewhere.message);
     let node = rcon_compat::text::shell_word(&elsewhere.node);
-    failure.hint(format!("on a manager, run `rconctl volume {command} --node {node} {name}`"))
+    failure.hint(format!("repeat the command on node {node}, or run `rconctl volume {command} --node {node} {name}` on a manager"))
 }
