@@ -226,7 +226,7 @@ fn a_container_that_takes_too_much_memory_is_known_as_such() {
     if !can_run() {
         return;
     }
-    let container = Container::new(&["sh", "-c", "x=$(yes | head -c 200000000); echo ${#x}"], |spec| {
+    let container = Container::new(&["dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"], |spec| {
         spec.resources.memory = Some(rcon_oci::Ceiling::At(16 << 20));
         spec.resources.memory_and_swap = Some(rcon_oci::Ceiling::At(16 << 20));
     });
