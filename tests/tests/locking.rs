@@ -150,12 +150,17 @@ fn another_unlock_key_reaches_managers_that_were_down_and_none_opens_them_again(
     eventually("h3 answers", || state(&cluster, "h3"));
     let refusal = unlock(&cluster, "h3", &second).unwrap_err().to_string();
     assert!(refusal.contains("the previous key"), "{refusal}");
+    let lock = kept(&cluster, "h3", "identity/lock");
+    let old_lock = fs::read(&lock).unwrap();
     unlock(&cluster, "h3", &first).unwrap();
     cluster.wait_until_whole(3);
-    eventually("h3 has the other key", || {
-        restart(&cluster, "h3");
-        unlock(&cluster, "h3", &second)
+    // A restart before that would lock it under the first key again.
+    eventually("h3 has stored the other key", || {
+        ensure!(fs::read(&lock)? != old_lock && is_sealed(&cluster, "h3", "identity/lock")?);
+        Ok(())
     });
+    restart(&cluster, "h3");
+    unlock(&cluster, "h3", &second).unwrap();
     cluster.wait_until_whole(3);
 
     h1.run(&["swarm", "update", "--autolock=false"]).unwrap();
