@@ -41,9 +41,10 @@ pub fn tree(binaries: &Binaries) -> Result<PathBuf, LabError> {
         let _ = fs::remove_dir_all(&place);
         let draft = place.with_extension("new");
         let _ = fs::remove_dir_all(&draft);
-        command::run(
-            Command::new("/usr/sbin/debootstrap").args(["--variant=minbase", &format!("--include={PACKAGES}"), suite]).arg(&draft),
-        )?;
+        let mut debootstrap = Command::new("/usr/sbin/debootstrap");
+        // Its calls of umount would otherwise create /run/mount on the machine.
+        debootstrap.env("LIBMOUNT_UTAB", place.with_extension("utab"));
+        command::run(debootstrap.args(["--variant=minbase", &format!("--include={PACKAGES}"), suite]).arg(&draft))?;
         // The tests that need them start them.
         command::run(Command::new("chroot").arg(&draft).args(["systemctl", "disable", "ssh", "ufw"]))?;
         fs::rename(&draft, &place).map_err(|error| LabError::file("rename", &draft, error))?;

@@ -48,7 +48,7 @@ pub(crate) struct BootPlan {
     pub sysctls: Vec<(String, String)>,
     /// A disk image to mount, where, and with which options.
     pub disk: Option<(PathBuf, PathBuf, String)>,
-    /// Whether what it writes to `/var/lib`, `/var/cache` and `/opt` is discarded when it powers off.
+    /// Whether what it writes to `/var/lib`, `/var/cache`, `/var/log` and `/opt` is discarded when it powers off.
     #[serde(default)]
     pub volatile_directories: bool,
     /// Where its first process reports what happens later.
