@@ -8,7 +8,7 @@ use rcon_tests::{
     registry::{Layout, Registry, Security, Troublemaker},
 };
 
-use super::assert_changed;
+use super::{assert_changed, copy_image};
 
 /// A cluster of a manager and two workers whose daemons take any registry of the lab.
 fn cluster_of_three(config: &std::path::Path) -> Cluster {
@@ -53,12 +53,7 @@ fn a_registry_sends_each_blob_once_for_the_whole_cluster() {
     let layout = Layout::make(&cluster.lab);
     let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
     let to = format!("docker://{}/web", registry.address);
-    cluster
-        .lab
-        .run("h1", &["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &layout.image("changed"), &to])
-        .unwrap()
-        .success()
-        .unwrap();
+    copy_image(&cluster, &layout.image("changed"), &to);
     let trouble = Troublemaker::before(&cluster.lab, "h1", &registry.address, "10.99.0.11");
     let name = format!("{}/web", trouble.address);
     thread::scope(|scope| {

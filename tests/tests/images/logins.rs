@@ -9,7 +9,7 @@ use rcon_tests::{
     registry::{Layout, Registry, Security, TokenRequest, TokenService},
 };
 
-use super::output;
+use super::{copy_image, output};
 
 #[test]
 fn a_login_opens_a_registry_that_wants_one() {
@@ -135,12 +135,7 @@ fn a_registry_is_trusted_by_the_authorities_and_mirrors_that_are_set() {
     let h1 = cluster.rconctl("h1");
     let registry = Registry::start(&cluster.lab, "h1", "10.99.0.11:5443", Security::Tls);
     let push = format!("docker://{}/library/web", registry.address);
-    cluster
-        .lab
-        .run("h1", &["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &layout.image("base"), &push])
-        .unwrap()
-        .success()
-        .unwrap();
+    copy_image(&cluster, &layout.image("base"), &push);
     let name = format!("{}/library/web", registry.address);
     let complaint = h1.fail(&["pull", &name]).unwrap();
     assert!(complaint.contains("certificate"), "{complaint}");

@@ -14,6 +14,11 @@ fn skopeo(cluster: &Cluster, arguments: &[&str]) -> String {
     cluster.lab.run("h1", &[&["skopeo"], arguments].concat()).unwrap().success().unwrap().trim().to_owned()
 }
 
+/// Copies an image to a registry with skopeo, whatever the registry's certificate.
+fn copy_image(cluster: &Cluster, from: &str, to: &str) {
+    skopeo(cluster, &["copy", "--quiet", "--dest-tls-verify=false", from, to]);
+}
+
 /// Runs an image's own command without a network.
 fn output(host: &Rconctl<'_>, image: &str) -> String {
     host.run(&["run", "--rm", "--network", "none", "--pull", "never", image]).unwrap()

@@ -11,7 +11,7 @@ use rcon_tests::{
     registry::{Layout, Registry, Security, Trouble, Troublemaker},
 };
 
-use super::{assert_changed, output};
+use super::{assert_changed, copy_image, output};
 
 #[test]
 fn what_others_pushed_is_pulled_and_what_is_pushed_keeps_its_digests() {
@@ -88,12 +88,7 @@ fn run_pulls_an_image_as_its_flag_says() {
     let name = format!("{}/web", registry.address);
     let push = |tag: &str| {
         let to = format!("docker://{name}");
-        cluster
-            .lab
-            .run("h1", &["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &layout.image(tag), &to])
-            .unwrap()
-            .success()
-            .unwrap();
+        copy_image(&cluster, &layout.image(tag), &to);
     };
     let run = |pull: &str| h1.finish(&["run", "--rm", "--network", "none", "--pull", pull, &name]).unwrap();
     push("base");
@@ -117,12 +112,7 @@ fn a_pull_that_breaks_off_goes_on_and_a_damaged_blob_is_fetched_again() {
     let h1 = cluster.rconctl("h1");
     let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
     let to = format!("docker://{}/web", registry.address);
-    cluster
-        .lab
-        .run("h1", &["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &layout.image("base"), &to])
-        .unwrap()
-        .success()
-        .unwrap();
+    copy_image(&cluster, &layout.image("base"), &to);
     let trouble = Troublemaker::before(&cluster.lab, "h1", &registry.address, "127.0.0.1");
     let name = format!("{}/web", trouble.address);
     let blobs = |requests: &[String]| -> Vec<String> {
@@ -170,12 +160,7 @@ fn a_pull_that_fills_the_disk_says_so_and_leaves_room_and_images_as_they_were() 
     let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
     for tag in ["base", "changed"] {
         let to = format!("docker://{}/web:{tag}", registry.address);
-        cluster
-            .lab
-            .run("h1", &["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &layout.image(tag), &to])
-            .unwrap()
-            .success()
-            .unwrap();
+        copy_image(&cluster, &layout.image(tag), &to);
     }
     let [base, large] = ["base", "changed"].map(|tag| format!("{}/web:{tag}", registry.address));
     // At a terminal each layer has a line of its own, which changes.
@@ -200,12 +185,7 @@ fn pulls_of_one_image_at_the_same_time_share_the_work() {
     let layout = Layout::make(&cluster.lab);
     let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
     let to = format!("docker://{}/web", registry.address);
-    cluster
-        .lab
-        .run("h1", &["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &layout.image("changed"), &to])
-        .unwrap()
-        .success()
-        .unwrap();
+    copy_image(&cluster, &layout.image("changed"), &to);
     let trouble = Troublemaker::before(&cluster.lab, "h1", &registry.address, "127.0.0.1");
     let name = format!("{}/web", trouble.address);
     let h1 = cluster.rconctl("h1");
