@@ -220,7 +220,7 @@ async fn a_stream_that_is_cut_damaged_or_overtaken_by_a_promotion_leaves_the_las
 async fn a_standby_refuses_an_earlier_term_after_a_reboot_and_a_primary_does_not_overwrite_a_later_snapshot() {
     let Some((primary, standby)) = Node::pair().await else { return };
     standby.set_term(2).await.unwrap();
-    let standby = standby.restart("btrfs subvolume create $IMAGE/snapshots/9-9-9-9; umount $IMAGE").await;
+    let standby = standby.restart("btrfs subvolume create $IMAGE/snapshots/9-9-9-9; umount --no-mtab $IMAGE").await;
     primary.write("two");
     assert!(primary.send_to(&standby, false).await.is_err() && standby.set_term(1).await.is_err());
     assert_eq!((standby.subvolumes(), standby.promoted_rows().await.as_str()), (1, "one"));
@@ -244,7 +244,7 @@ async fn containers_start_only_with_the_image_mounted_and_block_conversions_whil
     let Some(node) = Node::standby().await else { return };
     node.convert(&["data"]).await.unwrap();
     let id = node.container("writer", "data:/bin", "echo run >>/bin/rows; sleep 1000").await;
-    let node = node.restart("umount volumes/data/_data $IMAGE; mv $IMAGE.img away; touch $IMAGE.img").await;
+    let node = node.restart("umount --no-mtab volumes/data/_data $IMAGE; mv $IMAGE.img away; touch $IMAGE.img").await;
     assert_eq!(node.engine.volume_content("data").await.unwrap(), Some(VolumeContent::Lost));
     let refused = node.engine.start(id, node.host.namespace(), NetworkFiles::default()).await.unwrap_err();
     assert!(refused.failure().to_string().contains("is not mounted"), "{refused:?}");
@@ -254,7 +254,7 @@ async fn containers_start_only_with_the_image_mounted_and_block_conversions_whil
     node.host.start(&node.engine, id).await;
     eventually("the container writes", || node.data().join("rows").exists()).await;
     // The container keeps the file system, so a second loop device would corrupt it.
-    let node = node.restart("umount -l volumes/data/_data $IMAGE").await;
+    let node = node.restart("umount --no-mtab -l volumes/data/_data $IMAGE").await;
     assert_eq!(shell(&node.path(""), "losetup -j $IMAGE.img").lines().count(), 1);
     assert!(matches!(node.engine.revert_volumes(ID).await, Err(EngineError::VolumeInUse { .. })));
     assert!(matches!(node.engine.snapshot_replica(ID, Vec::new(), true).await, Err(EngineError::VolumeInUse { .. })));
@@ -275,7 +275,7 @@ async fn a_crash_during_a_conversion_leaves_the_files_where_the_state_says() {
     assert!(!node.is_plain() && node.rows() == "one");
     node.write("two");
     // A promotion that has not created its volume yet, and a lost store.
-    let node = node.restart("umount volumes/data/_data; rmdir volumes/data/_data; rm -r volumes/data engine.redb").await;
+    let node = node.restart("umount --no-mtab volumes/data/_data; rmdir volumes/data/_data; rm -r volumes/data engine.redb").await;
     assert_eq!(node.rows(), "two");
     let node = node.restart("rm $IMAGE/state.json").await;
     assert!(node.info().mount_error.is_some() && node.rows() == "two");
@@ -313,9 +313,9 @@ async fn a_size_that_exceeds_the_disk_takes_no_space_and_can_be_corrected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_with_a_mount_inside_it_is_not_converted() {
     let Some(node) = Node::plain().await else { return };
-    shell(&node.path(""), "mkdir share volumes/data/_data/wal; echo kept >share/file; mount --bind share volumes/data/_data/wal");
+    shell(&node.path(""), "mkdir share volumes/data/_data/wal; echo kept >share/file; mount --no-mtab --bind share volumes/data/_data/wal");
     let converted = node.convert(&["data"]).await;
-    assert_eq!(shell(&node.path(""), "cat share/file; umount volumes/data/_data/wal"), "kept\n");
+    assert_eq!(shell(&node.path(""), "cat share/file; umount --no-mtab volumes/data/_data/wal"), "kept\n");
     assert!(converted.unwrap_err().failure().to_string().contains("_data/wal") && node.is_plain());
     node.convert(&["data"]).await.unwrap();
 }
