@@ -81,7 +81,8 @@ fn pack(binaries: &Binaries, version: &str, to: &Path, what: &str) -> Result<Pat
 pub(crate) fn make_disk(tree: &Path, package: &Path, settings: &str, disk: &Path) -> Result<(), LabError> {
     // The mounts go with the namespace. What is installed has its caches: the first boot has none to make. What is emulated takes its time, for which
     // systemd would end services.
-    let line = "mount -t overlay -o \"lowerdir=$1,upperdir=$2/files,workdir=$2/work\" overlay \"$2/root\"
+    // Without -n, mount creates /run/mount on the machine.
+    let line = "mount -n -t overlay -o \"lowerdir=$1,upperdir=$2/files,workdir=$2/work\" overlay \"$2/root\"
                 dpkg --root=\"$2/root\" --install \"$3\"
                 printf '%s\\n' \"$4\" >>\"$2/root/etc/rcond/rcond.toml\"
                 touch \"$2/root/etc/.updated\" \"$2/root/var/.updated\"
