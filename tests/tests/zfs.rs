@@ -6,9 +6,11 @@ use anyhow::ensure;
 use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
-/// The host's own /run has the socket of zfs-fuse, and its list of pools is hidden from it.
+/// The host's own /run has the socket of zfs-fuse, and its list of pools is hidden from it. The many mounts use up the
+/// minor device numbers below 256, as containers do on a busy host.
 const START_POOL: &str = "
-    mkdir -p /run/lock
+    mkdir -p /run/lock /run/many
+    for n in $(seq 256); do mount -n -t tmpfs many /run/many; done
     mount -t tmpfs pools $(test -d /var/lib/zfs && echo /var/lib/zfs || echo /var/lib)
     truncate -s 512M disk
     setsid zfs-fuse --no-daemon --no-kstat-mount --enable-xattr --max-arc-size 64 \

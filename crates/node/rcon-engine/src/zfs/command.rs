@@ -3,7 +3,6 @@
 use std::{
     ffi::OsStr,
     io,
-    path::Path,
     process::{Command, Stdio},
 };
 
@@ -27,13 +26,6 @@ pub(super) fn zfs(arguments: &[impl AsRef<OsStr>]) -> io::Result<String> {
     }
     let message = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
     Err(io::Error::new(kind_of(&message), message))
-}
-
-/// The dataset that holds a directory.
-pub(super) fn dataset_of(directory: &Path) -> io::Result<String> {
-    let path = directory.canonicalize()?;
-    let [list, script, columns, name] = ["list", "-H", "-o", "name"].map(OsStr::new);
-    Ok(zfs(&[list, script, columns, name, path.as_os_str()])?.trim_end().to_owned())
 }
 
 /// A dataset and all file systems and snapshots below it; none if it does not exist.

@@ -11,6 +11,7 @@
 //! | `removed-<id>` | a file: the recorded intent to destroy that container's dataset |
 
 mod command;
+mod lookup;
 
 use std::{
     fs::{self, File},
@@ -29,7 +30,8 @@ use rcon_image::Digest;
 use rcon_types::MutexExt;
 
 use crate::{error::EngineError, overlay::unmount, volume::copy_layer};
-use command::{Listed, dataset_of, exists, list, zfs};
+use command::{Listed, exists, list, zfs};
+use lookup::dataset_of;
 
 const DIRECTORY: &str = "zfs";
 const ROOT: &str = "root";
