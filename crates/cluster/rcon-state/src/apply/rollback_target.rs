@@ -33,16 +33,27 @@ impl Transition {
             ServiceChange::Update if is_moved() && spec.replicas != Some(0) => self.time_ms.max(1),
             _ => return 0,
         };
-        if ports.is_empty() || self.state.tasks_of_service(id).any(|(_, task)| may_serve_on(task, &ports)) { 0 } else { since_ms }
+        if ports.is_empty() || self.state.tasks_of_service(id).any(|(_, task)| self.may_serve_on(task, &ports)) { 0 } else { since_ms }
     }
 
     /// Records that the routes of a task's service work, if the task's new status shows that.
     pub(super) fn confirm_routes(&mut self, task: &v1::Task) {
         let Ok(id) = ServiceId::from_slice(&task.service_id) else { return };
         let Some(service) = self.state.service(id).filter(|service| service.routes_unconfirmed_ms != 0) else { return };
-        if service.spec.as_ref().is_some_and(|spec| may_serve_on(task, &routed_ports(spec))) {
+        if service.spec.as_ref().is_some_and(|spec| self.may_serve_on(task, &routed_ports(spec))) {
             self.write_status(id, v1::Service { routes_unconfirmed_ms: 0, ..service.clone() }, service.status.clone());
         }
+    }
+
+    /// An older node reports no ports, and a full list may leave some out. Such a task is assumed to listen.
+    /// On a current node, the first report after a restart in place has no ports either, but shows nothing.
+    fn may_serve_on(&self, task: &v1::Task, ports: &BTreeSet<u32>) -> bool {
+        let may_listen =
+            |report: &v1::ListeningPorts| report.ports.len() == MAX_LISTED_PORTS || report.ports.iter().any(|port| ports.contains(port));
+        let is_first_run = task.status.as_ref().is_some_and(|status| status.local_restarts == 0);
+        let description = task.node().and_then(|node| self.state.node(node)?.description.as_ref());
+        let is_on_older_node = description.is_some_and(|description| description.feature_level < LISTENING_LEVEL);
+        task.is_serving() && task.listening().map_or(is_first_run || is_on_older_node, may_listen)
     }
 
     /// Whether all tasks of a service have run its current template for so long that neither the update nor the restart policy would
@@ -76,13 +87,4 @@ fn has_unfinished_update(old: &v1::Service, new: Option<&v1::ServiceSpec>) -> bo
 
 fn routed_ports(spec: &v1::ServiceSpec) -> BTreeSet<u32> {
     spec.task_routes().iter().map(|route| route.port).collect()
-}
-
-/// An older node reports no ports, and a full list may leave some out. Such a task is assumed to listen.
-/// The first report after a restart in place has no ports either, but shows nothing.
-fn may_serve_on(task: &v1::Task, ports: &BTreeSet<u32>) -> bool {
-    let may_listen =
-        |report: &v1::ListeningPorts| report.ports.len() == MAX_LISTED_PORTS || report.ports.iter().any(|port| ports.contains(port));
-    let is_first_run = task.status.as_ref().is_some_and(|status| status.local_restarts == 0);
-    task.is_serving() && task.listening().map_or(is_first_run, may_listen)
 }

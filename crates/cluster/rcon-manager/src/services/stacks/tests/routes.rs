@@ -143,13 +143,21 @@ fn a_wrong_port_is_noticed_after_a_release_of_the_routes_a_stop_or_a_restart_in_
 
 #[test]
 fn ports_are_not_judged_without_replicas_or_reports_or_below_feature_level_7() {
-    for case in ["no replicas", "no report", "level 6"] {
+    for case in ["no replicas", "no report", "restarted on an older worker", "level 6"] {
         let (mut site, mut moved) = (Site::new(), web(81));
         match case {
             "no replicas" => moved.replicas = Some(0),
             "no report" => {
                 site.replace_task();
                 site.fixture.report_task(site.task, TaskState::Running);
+            }
+            "restarted on an older worker" => {
+                let mut snapshot = site.fixture.state.snapshot();
+                let worker = snapshot.nodes.iter_mut().find(|node| node.id == convert::id_bytes(site.node)).unwrap();
+                worker.description.as_mut().unwrap().feature_level = 6;
+                site.fixture.state = State::from_snapshot(snapshot).unwrap();
+                site.replace_task();
+                site.report(v1::TaskStatus { local_restarts: 1, ..Default::default() });
             }
             _ => {
                 let mut snapshot = site.fixture.state.snapshot();
