@@ -113,12 +113,13 @@ fn an_export_on_a_worker_without_a_manager_or_on_a_locked_manager_warns_too() {
         host.line(&format!("run --rm --network none -v data:/data {IMAGE} touch /data/file")).unwrap();
         assert_eq!(host.finish(&["volume", "export", "-o", &archive, "data"]).unwrap().stderr, "");
     }
+    h2.line("volume create empty").unwrap();
     h1.line("swarm update --autolock").unwrap();
     cluster.lab.kill("h1", None).unwrap();
     cluster.lab.start("h1").unwrap();
-    for host in [h1, h2] {
-        for line in [format!("volume export -o {archive} data").as_str(), "volume clone data copy"] {
-            says(host, line, true, "could not check whether services use volume `data` on other nodes");
+    for (host, volume) in [(h1, "data"), (h2, "data"), (h2, "empty")] {
+        for line in [format!("volume export -o {archive} {volume}"), format!("volume clone {volume} {volume}-copy")] {
+            says(host, &line, true, &format!("could not check whether services use volume `{volume}` on other nodes"));
         }
     }
 }

@@ -55,20 +55,14 @@ impl ServiceVolumes {
     /// The warning for a command that reads this host's volume, if slots use other copies instead of it, or if that is unknown.
     /// Unless the user has chosen this node, it also names the copies that slots use besides it.
     pub(crate) async fn source_warning(&self, name: &str, hostname: &str, is_chosen: bool) -> Option<String> {
-        let only_here = format!("this command uses only the copy on node {hostname}");
         let (mut copies, own) = match self.copies(name).await {
             Ok(found) => found?,
-            Err(failure) => {
-                return Some(format!(
-                    "could not check whether services use volume `{name}` on other nodes: {}; {only_here}",
-                    failure.message
-                ));
-            }
+            Err(failure) => return Some(failed_lookup_warning(name, hostname, &failure)),
         };
         let is_used_here = copies.iter().any(|copy| copy.node_id == own && !copy.slots.is_empty());
         copies.retain(|copy| copy.node_id != own);
         let others = Elsewhere::among(copies, &own).filter(|_| !(is_used_here && is_chosen))?;
-        Some(if is_used_here { format!("{}; {only_here}", others.message) } else { others.warning() })
+        Some(if is_used_here { format!("{}; {}", others.message, only_here(hostname)) } else { others.warning() })
     }
 
     /// The recorded copies of a volume, and this node's id.
@@ -147,6 +141,15 @@ async fn ask(view: &View, asked: v1::FindNeededVolumesRequest) -> Result<v1::Fin
 async fn in_time<T>(answer: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let late = |_| Failure::new(FailureKind::DeadlineExceeded, "no manager with a quorum answered");
     timeout(VOLUME_LOOKUP, answer).await.map_err(late)?
+}
+
+/// The warning for a command that reads this host's volume although the other copies are unknown.
+pub(crate) fn failed_lookup_warning(name: &str, hostname: &str, failure: &Failure) -> String {
+    format!("could not check whether services use volume `{name}` on other nodes: {}; {}", failure.message, only_here(hostname))
+}
+
+fn only_here(hostname: &str) -> String {
+    format!("this command uses only the copy on node {hostname}")
 }
 
 #[cfg(test)]

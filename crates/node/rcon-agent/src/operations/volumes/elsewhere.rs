@@ -5,7 +5,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 
 use super::{Volumes, claims::missing};
-use crate::cluster::service_volumes::Elsewhere;
+use crate::cluster::service_volumes::{Elsewhere, failed_lookup_warning};
 
 impl Volumes {
     /// [`Volumes::inspect`] that says where services have a volume of this name: in a warning, or as the cause of the failure.
@@ -41,10 +41,12 @@ impl Volumes {
                 let why = format!("{}, and a service may have it on another node", refusal.message);
                 Err(failure.during(why).hint("try again when the cluster has a leader"))
             }
-            (_, Some(summary)) if summary.content == VolumeContent::Unused => {
-                Ok(vec![format!("no container has written to volume `{name}`")])
+            (lookup, Some(summary)) => {
+                let is_unused = summary.content == VolumeContent::Unused;
+                let mut warnings = vec![if is_unused { format!("no container has written to volume `{name}`") } else { refusal.message }];
+                warnings.extend(lookup.err().map(|failure| failed_lookup_warning(name, &self.hostname, &failure)));
+                Ok(warnings)
             }
-            _ => Ok(vec![refusal.message]),
         }
     }
 
