@@ -23,6 +23,12 @@ pub const JSON_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 /// How long an upload of an archive may stall.
 pub const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// How much of a body that its handler has left unread is read before the response, in bytes; Docker's value.
+pub const MAX_UNREAD_BODY_BYTES: usize = 256 * 1024;
+
+/// How long the response waits for that.
+pub const UNREAD_BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How long a client may go on sending after its connection's last response.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(300);
 

@@ -1,8 +1,9 @@
 //! A request reaches the object that it means, and what a client does after a response or a stream finds its effects complete.
 
 use std::{
-    io::{Read, Write},
+    io::{ErrorKind, Read, Write},
     os::unix::net::UnixStream,
+    time::Duration,
 };
 
 use rcon_tests::{Docker, IMAGE, machine_can};
@@ -110,4 +111,54 @@ fn no_client_waits_for_nothing_or_misses_a_refusal_or_an_event() {
         api -X POST localhost/containers/round$round/rename?name=idle
     done";
     assert_eq!(docker.sh(script).unwrap().lines().count(), 10);
+}
+
+#[test]
+fn a_small_upload_is_refused_after_its_end_unless_the_client_waits_or_stalls() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = host();
+    let docker = Docker::rcon(&cluster.lab, "h1");
+    let begin = |headers: &str| {
+        let mut client = UnixStream::connect(docker.socket_from_outside()).unwrap();
+        write!(client, "PUT /containers/absent/archive?path=/ HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n{headers}\r\n").unwrap();
+        client
+    };
+    let responses = |mut client: UnixStream| {
+        let mut text = String::new();
+        client.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        client.read_to_string(&mut text).unwrap();
+        text
+    };
+    let (mut slow, waiting, stalled) = (begin(""), begin("Expect: 100-continue\r\n"), begin(""));
+    slow.write_all(b"1\r\na\r\n").unwrap();
+    slow.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+    assert_eq!(slow.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock), "a response came before the body's end");
+    slow.write_all(b"0\r\n\r\nGET /_ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+    let both = responses(slow);
+    assert!(both.starts_with("HTTP/1.1 404") && both.contains("HTTP/1.1 200"), "{both}");
+    for client in [waiting, stalled] {
+        let response = responses(client);
+        assert!(response.contains("HTTP/1.1 404"), "{response}");
+    }
+}
+
+#[test]
+fn the_chunked_body_of_an_attach_without_an_upgrade_is_the_containers_input() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = host();
+    let docker = Docker::rcon(&cluster.lab, "h1");
+    post(&docker, "/containers/create?name=reader", &json!({"Image": IMAGE, "Cmd": ["grep", "-m1", "last"], "OpenStdin": true}));
+    post(&docker, "/containers/reader/start", &Value::Null);
+    let head = "POST /containers/reader/attach?stream=1&stdin=1&stdout=1 HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let mut client = UnixStream::connect(docker.socket_from_outside()).unwrap();
+    // The HTTP server may take the first chunks before the connection is hijacked.
+    client.write_all(format!("{head}{}5\r\nlast\n\r\n", "1\r\n\n\r\n".repeat(8)).as_bytes()).unwrap();
+    client.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    let mut output = String::new();
+    client.read_to_string(&mut output).unwrap();
+    assert!(output.ends_with("last\n"), "{output:?}");
 }

@@ -22,7 +22,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::{linger::discard_input, request_line::read_start};
+use super::{linger::discard_input, request_line::read_start, unread_body::SharedBody};
 use crate::{
     http::{Hangup, Hijack, RawStream},
     limits,
@@ -42,7 +42,13 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
         let (routes, hijacks) = (routes.clone(), hijacks.clone());
         async move {
             let has_body = !hyper::body::Body::is_end_stream(request.body());
+            let request = request.map(SharedBody::new);
+            let body = SharedBody::of(&request).filter(|_| has_body);
             let mut response = routes.respond(request.map(Body::new)).await;
+            // What a client sends after the head of a hijacked request is its input.
+            if let Some(body) = body.filter(|_| response.extensions().get::<Hijack>().is_none()) {
+                body.discard_rest().await;
+            }
             if has_body {
                 // hyper must see that a body was dropped unread before it writes the head, or it closes without `Connection: close`.
                 tokio::task::yield_now().await;

@@ -3,6 +3,7 @@
 mod connection;
 mod linger;
 mod request_line;
+mod unread_body;
 
 use std::sync::LazyLock;
 
