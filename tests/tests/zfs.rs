@@ -15,9 +15,8 @@ const START_POOL: &str = "
     truncate -s 512M disk
     setsid zfs-fuse --no-daemon --no-kstat-mount --enable-xattr --max-arc-size 64 \
         --fuse-mount-options default_permissions,allow_other,dev,suid > zfs.log 2>&1 < /dev/null &";
-const START_DAEMON: &str = "
-    rcond --storage-driver zfs --data-dir $PWD/pool/data --run-dir /run/rcond >> rcond.log 2>&1 < /dev/null &
-    echo $! > rcond.pid";
+/// The name of a directory in the pool follows.
+const DAEMON: &str = "rcond --storage-driver zfs --run-dir /run/rcond --data-dir $PWD/pool/";
 
 struct Host(Cluster);
 
@@ -34,7 +33,7 @@ impl Host {
         host.shell(START_POOL).unwrap();
         eventually("zfs-fuse answers", || host.shell("zpool list"));
         host.shell("zpool create -o cachefile=none -m $PWD/pool tank $PWD/disk").unwrap();
-        host.start_daemon();
+        host.start_daemon("data");
         host.0.import_image("h1");
         Some(host)
     }
@@ -45,14 +44,19 @@ impl Host {
         Ok(self.0.lab.run("h1", &["sh", "-ec", &line])?.success()?.trim().to_owned())
     }
 
-    fn start_daemon(&self) {
-        self.shell(START_DAEMON).unwrap();
+    fn start_daemon(&self, directory: &str) {
+        self.shell(&format!("{DAEMON}{directory} >> rcond.log 2>&1 < /dev/null & echo $! > rcond.pid")).unwrap();
         eventually("the daemon answers", || self.shell("rconctl info || { cat rcond.log >&2; false; }"));
     }
 
     fn stop_daemon(&self) {
         self.shell("kill $(cat rcond.pid)").unwrap();
         eventually("the daemon has ended", || self.shell("! grep -q rcond /proc/$(cat rcond.pid)/cmdline"));
+    }
+
+    /// The error of a daemon that does not start.
+    fn refusal(&self, directory: &str) -> String {
+        self.shell(&format!("! timeout 30 {DAEMON}{directory} 2>&1")).unwrap()
     }
 
     fn count(&self, kind: &str) -> usize {
@@ -76,7 +80,7 @@ fn a_container_on_zfs_is_a_clone_of_its_image_and_outlives_an_export_of_the_pool
     host.stop_daemon();
     eventually("the pool is exported", || host.shell("zpool export tank"));
     host.shell("zpool import -o cachefile=none -d $PWD tank renamed").unwrap();
-    host.start_daemon();
+    host.start_daemon("data");
     assert_eq!(changes(), "A /runs\nC /www\nD /www/index.html");
     h1.run(&["start", "--attach", "one"]).unwrap();
     assert_eq!(host.shell("rconctl cp one:/runs - | tar -xO").unwrap(), "run\nrun");
@@ -109,6 +113,34 @@ fn a_container_on_zfs_writes_no_more_than_its_quota() {
     let complaint = h1.fail(&[&["run", "--storage-opt", "size=8m"], &write[..]].concat()).unwrap();
     assert!(complaint.contains("quota exceeded"), "{complaint}");
     h1.run(&[&["run"], &write[..]].concat()).unwrap();
+}
+
+#[test]
+fn a_copy_of_a_data_directory_and_an_unmounted_dataset_are_refused_and_the_remedies_work() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    h1.run(&["run", "--name", "one", "--network", "none", IMAGE, "touch", "/file"]).unwrap();
+    host.stop_daemon();
+    host.shell("cp -a pool/data pool/copy").unwrap();
+    let refusal = host.refusal("copy");
+    assert!(refusal.contains("are copies with the same ZFS datasets") && refusal.contains("/pool/data/zfs`, rename"), "{refusal}");
+    eventually("the datasets are unmounted", || {
+        host.shell("for point in pool/data/zfs/*-*; do if mountpoint -q $point; then umount -n $point; fi; done")
+    });
+    host.shell("mv pool/data/zfs pool/data/old; for point in pool/copy/zfs/*-*; do mv $point pool/; mkdir $point; done").unwrap();
+    host.start_daemon("copy");
+    assert_eq!(h1.run(&["diff", "one"]).unwrap(), "A /file");
+    h1.run(&["start", "--attach", "one"]).unwrap();
+    host.stop_daemon();
+
+    host.shell("mv pool/data pool/old; zfs create tank/data").unwrap();
+    eventually("the dataset is unmounted", || host.shell("zfs umount tank/data"));
+    let refusal = host.refusal("data");
+    assert!(refusal.contains("run `zfs mount tank/data`"), "{refusal}");
+    assert_eq!(host.shell("ls -A pool/data").unwrap(), "");
+    host.shell("zfs mount tank/data").unwrap();
+    host.start_daemon("data");
+    assert_eq!(host.count("tank/data/rcon-"), 1);
 }
 
 #[test]

@@ -67,9 +67,13 @@ impl Inner {
     /// Everything that is there but for the shims. Blocks.
     fn load(options: EngineOptions) -> Result<(Self, Vec<ContainerRecord>), EngineError> {
         let data_dir = &options.data_dir;
-        for dir in [data_dir, &containers(data_dir), &shims(&options.run_dir)] {
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(EngineError::io("make", dir))?;
+        let make = |dir: &Path| fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(EngineError::io("make", dir));
+        make(data_dir)?;
+        if options.storage == StorageDriver::Zfs {
+            crate::zfs::check_data_dir(data_dir)?;
         }
+        make(&containers(data_dir))?;
+        make(&shims(&options.run_dir))?;
         let lock = DirectoryLock::take(data_dir)?;
         if options.storage == StorageDriver::Btrfs && !is_btrfs(data_dir) {
             let reason = format!("the storage driver btrfs needs a data directory on btrfs, and `{}` is not", data_dir.display());

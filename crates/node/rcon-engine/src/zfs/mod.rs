@@ -10,6 +10,7 @@
 //! | `container-<id>` | a container's root file system; `upper` in the container's directory is a link to it |
 //! | `removed-<id>` | a file: the recorded intent to destroy that container's dataset |
 
+mod check;
 mod command;
 mod lookup;
 
@@ -30,6 +31,7 @@ use rcon_image::Digest;
 use rcon_types::MutexExt;
 
 use crate::{error::EngineError, overlay::unmount, volume::copy_layer};
+pub(crate) use check::check_data_dir;
 use command::{Listed, exists, list, zfs};
 use lookup::dataset_of;
 
@@ -58,15 +60,8 @@ impl Datasets {
         Self { dir: data_dir.join(DIRECTORY), root: OnceLock::new(), changing: Mutex::default() }
     }
 
-    /// Checks that the data directory is on ZFS, and creates the parent dataset.
+    /// Creates the parent dataset.
     pub(crate) fn prepare(data_dir: &Path) -> Result<(), EngineError> {
-        dataset_of(data_dir).map_err(|error| EngineError::Invalid {
-            what: "storage driver",
-            reason: format!(
-                "the storage driver zfs needs a data directory on ZFS, and `{}` does not appear to be: {error}",
-                data_dir.display()
-            ),
-        })?;
         let datasets = Self::new(data_dir);
         datasets.create_root().map_err(EngineError::io("create the ZFS dataset for", &datasets.dir))
     }
