@@ -83,7 +83,7 @@ pub(crate) fn make_disk(tree: &Path, package: &Path, settings: &str, disk: &Path
     // systemd would end services.
     // Without -n, mount creates /run/mount on the machine.
     let line = "mount -n -t overlay -o \"lowerdir=$1,upperdir=$2/files,workdir=$2/work\" overlay \"$2/root\"
-                dpkg --root=\"$2/root\" --install \"$3\"
+                dpkg --root=\"$2/root\" --log=\"$2/root/var/log/dpkg.log\" --install \"$3\"
                 printf '%s\\n' \"$4\" >>\"$2/root/etc/rcond/rcond.toml\"
                 touch \"$2/root/etc/.updated\" \"$2/root/var/.updated\"
                 mkdir -p \"$2/root/etc/systemd/system.conf.d\"

@@ -25,10 +25,11 @@ fn what_a_host_of_a_temporary_lab_writes_to_system_directories_stays_on_that_hos
     }
     let directory = tempfile::tempdir().unwrap();
     let has_overlayfs = std::fs::read_to_string("/proc/filesystems").unwrap().contains("overlay");
-    let (usable, skipped): (Vec<_>, Vec<_>) = ["/var/lib", "/var/cache", "/var/log", "/opt"].into_iter().partition(|place| {
-        let is_shared = directory.path().starts_with(place) || std::env::current_exe().unwrap().starts_with(place);
-        has_overlayfs && !is_shared && std::path::Path::new(place).is_dir()
-    });
+    let (usable, skipped): (Vec<_>, Vec<_>) =
+        ["/var/lib", "/var/cache", "/var/log", "/opt", "/etc/docker"].into_iter().partition(|place| {
+            let is_shared = directory.path().starts_with(place) || std::env::current_exe().unwrap().starts_with(place);
+            has_overlayfs && !is_shared && std::path::Path::new(place).is_dir()
+        });
     for place in skipped {
         eprintln!("SKIPPED: the overlay on {place}: it is missing, the tests' own files are there, or the machine has no overlayfs");
     }

@@ -15,7 +15,7 @@ use crate::error::LabError;
 /// File systems below `/sys` that belong to the kernel as a whole and are mounted again.
 const KERNEL_WIDE: [&str; 7] = ["securityfs", "debugfs", "tracefs", "bpf", "configfs", "fusectl", "pstore"];
 /// Docker Engine, containerd, skopeo, Buildah and sshd write here whatever their options say.
-const VOLATILE: [&str; 4] = ["/var/lib", "/var/cache", "/var/log", "/opt"];
+const VOLATILE: [&str; 5] = ["/var/lib", "/var/cache", "/var/log", "/opt", "/etc/docker"];
 
 pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
     let mounted = fs::read_to_string("/proc/self/mountinfo").map_err(|error| LabError::file("read", "/proc/self/mountinfo", error))?;
