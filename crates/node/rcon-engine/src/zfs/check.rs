@@ -5,7 +5,9 @@ use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 use super::{DIRECTORY, ROOT, command::zfs, lookup::dataset_of};
 use crate::error::EngineError;
 
-/// A line of `zfs list`.
+const LIST: [&str; 6] = ["list", "-H", "-t", "filesystem", "-o", "name,canmount,mountpoint"];
+
+/// A line of [`LIST`].
 struct FileSystem<'a> {
     name: &'a str,
     /// Whether `zfs mount -a` mounts it.
@@ -26,23 +28,32 @@ pub(crate) fn check_data_dir(data_dir: &Path) -> Result<(), EngineError> {
 
 fn find_obstacle(data_dir: &Path, dataset: &str) -> io::Result<Option<String>> {
     let data_dir = data_dir.canonicalize()?;
-    let listing = zfs(&["list", "-H", "-t", "filesystem", "-o", "name,canmount,mountpoint"])?;
-    let mut file_systems = listing.lines().filter_map(parse);
     let own = data_dir.join(DIRECTORY);
     match fs::read_to_string(own.join(ROOT)) {
-        Ok(root) => {
-            let prefix = format!("{dataset}/{}/", root.trim());
-            // A dataset's mount point is in the directory that used it last.
-            let mut users = file_systems.filter(|found| found.name.starts_with(&prefix)).filter_map(|found| found.mount_point.parent());
-            let has_same_root = |user: &Path| fs::read_to_string(user.join(ROOT)).is_ok_and(|other| other == root);
-            Ok(users.find(|user| inode(user) != inode(&own) && has_same_root(user)).map(|user| copy_refusal(&own, user)))
-        }
+        Ok(root) => check_not_a_copy(&own, dataset, &root),
         // Only at the first start: a backup of a dataset may have the same mount point as the dataset.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Ok(file_systems.find(|found| is_missing_above(found, &data_dir)).map(|found| unmounted_refusal(&data_dir, &found)))
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => check_mounted(&data_dir),
         Err(error) => Err(error),
     }
+}
+
+/// The refusal, if another directory has the same datasets. `root` is the content of the file that names their parent.
+fn check_not_a_copy(own: &Path, dataset: &str, root: &str) -> io::Result<Option<String>> {
+    let listing = match zfs(&[&LIST[..], &["-r", &format!("{dataset}/{}", root.trim())]].concat()) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        other => other?,
+    };
+    // A dataset's mount point is in the directory that used it last.
+    let mut users = listing.lines().filter_map(parse).filter_map(|found| found.mount_point.parent()).filter(|user| user.is_absolute());
+    let has_same_root = |user: &Path| fs::read_to_string(user.join(ROOT)).is_ok_and(|other| other == root);
+    Ok(users.find(|user| inode(user) != inode(own) && has_same_root(user)).map(|user| copy_refusal(own, user)))
+}
+
+/// The refusal, if the data directory belongs on a dataset that is not mounted.
+fn check_mounted(data_dir: &Path) -> io::Result<Option<String>> {
+    let listing = zfs(&LIST)?;
+    let missing = listing.lines().filter_map(parse).find(|found| is_missing_above(found, data_dir));
+    Ok(missing.map(|found| unmounted_refusal(data_dir, &found)))
 }
 
 fn parse(line: &str) -> Option<FileSystem<'_>> {
