@@ -6,9 +6,9 @@ use anyhow::ensure;
 use rcon_lab::Direction;
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
-/// Serves its host's name. At SIGTERM it closes its port, notes that in the lab's directory, and lingers.
-const SERVER: &str = "mkdir -p /tmp/www; echo $NODE >/tmp/www/index.html; httpd -f -h /tmp/www & \
-                      trap \"kill $!; touch /lab/signalled\" TERM; while :; do sleep 0.1; done";
+/// Serves its host's name once its trap is set. At SIGTERM it closes its port, notes that in the lab's directory, and lingers.
+const SERVER: &str = "mkdir -p /tmp/www; httpd -f -h /tmp/www & \
+                      trap \"kill $!; touch /lab/signalled\" TERM; echo $NODE >/tmp/www/index.html; while :; do sleep 0.1; done";
 
 /// Runs a published task on both hosts, has `stop` end the one on h2, and checks that h1 had stopped using it by its signal.
 fn assert_withdrawn_first(stop: impl FnOnce(&Cluster, &str)) {
@@ -21,10 +21,12 @@ fn assert_withdrawn_first(stop: impl FnOnce(&Cluster, &str)) {
         directory.display()
     );
     cluster.rconctl("h1").line(&format!("service create -d --name web {flags} {IMAGE} sh -c '{SERVER}'")).unwrap();
-    eventually("the task on h2 serves clients of h1", || {
-        ensure!(cluster.page("h1")?.trim() == "h2");
-        Ok(())
-    });
+    for host in ["h1", "h2"] {
+        eventually(&format!("the task on {host} serves clients of h1"), || {
+            ensure!(cluster.page("h1")?.trim() == host);
+            Ok(())
+        });
+    }
     stop(&cluster, cluster.rconctl("h2").line("ps -q").unwrap().trim());
     eventually("the task on h2 has got its signal", || Ok(std::fs::metadata(directory.join("signalled"))?));
     for _ in 0..12 {
