@@ -19,7 +19,7 @@ fn begin_stalled_move(cluster: &Cluster) -> Child {
 /// Runs `db` on h2. While `/data/hold` exists, its task does not react to the stop signal.
 fn create_slow_db(cluster: &Cluster) {
     create_on_h2(cluster, "");
-    let server = "sh -c \"echo started >>/data/starts; trap stop=1 TERM; while [ -z \\$stop ] || [ -e /data/hold ]; do sleep 0.1; done\"";
+    let server = "sh -c \"trap stop=1 TERM; echo started >>/data/starts; while [ -z \\$stop ] || [ -e /data/hold ]; do sleep 0.1; done\"";
     let flags = ["--stop-signal", "TERM", "--stop-grace-period", "10m", "--args", server];
     cluster.rconctl("h1").run(&[&["service", "update", "--detach"], &flags[..], &["db"]].concat()).unwrap();
     wait_for_db(cluster.rconctl("h1"), "h2", 2);

@@ -102,6 +102,10 @@ fn a_task_that_a_user_ends_is_replaced_and_cannot_be_started_again() {
     let h1 = cluster.rconctl("h1");
     create(&cluster, "web", "--restart-delay 0s", SERVER);
     let first = task_in(&cluster, "web", 1, TaskState::Running);
+    eventually("its trap is set", || {
+        ensure!(h1.run(&["logs", &first.container])? == "started");
+        Ok(())
+    });
     for command in [&["restart", &first.container][..], &["rename", &first.container, "mine"]] {
         assert!(h1.fail(command).unwrap().contains("rconctl service update"), "{command:?}");
     }

@@ -68,6 +68,10 @@ fn without_managers_a_crashed_task_is_restarted_in_place_and_reported_later() {
     create(&cluster, "once", &format!("{ON_H2} --restart-condition none"), SERVER);
     create(&cluster, "killed", ON_H2, SERVER);
     let [web, once, killed] = ["web", "once", "killed"].map(|service| task_in(&cluster, service, 1, TaskState::Running));
+    eventually("the task to be killed has logged its start", || {
+        ensure!(starts(&cluster, &killed)? == 1);
+        Ok(())
+    });
     let address = || field(&cluster, &web, ".NetworkSettings.Networks.backend.IPAddress").unwrap();
     let before = address();
 
