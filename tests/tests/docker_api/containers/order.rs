@@ -140,7 +140,7 @@ fn a_small_upload_is_refused_after_its_end_unless_the_client_waits_or_stalls() {
     assert!(both.starts_with("HTTP/1.1 404") && both.contains("HTTP/1.1 200"), "{both}");
     for client in [waiting, stalled] {
         let response = responses(client);
-        assert!(response.contains("HTTP/1.1 404"), "{response}");
+        assert!(response.starts_with("HTTP/1.1 404"), "{response}");
     }
 }
 
