@@ -59,6 +59,13 @@ impl Host {
         self.shell(&format!("! timeout 30 {DAEMON}{directory} 2>&1")).unwrap()
     }
 
+    /// Those of the layers and containers of every data directory.
+    fn unmount_datasets(&self) {
+        eventually("the datasets are unmounted", || {
+            self.shell("for point in pool/*/zfs/*-*; do if mountpoint -q $point; then umount -n $point; fi; done")
+        });
+    }
+
     fn count(&self, kind: &str) -> usize {
         self.shell("zfs list -H -o name").unwrap().lines().filter(|name| name.contains(kind)).count()
     }
@@ -123,10 +130,9 @@ fn a_copy_of_a_data_directory_and_an_unmounted_dataset_are_refused_and_the_remed
     host.stop_daemon();
     host.shell("cp -a pool/data pool/copy").unwrap();
     let refusal = host.refusal("copy");
-    assert!(refusal.contains("are copies with the same ZFS datasets") && refusal.contains("/pool/data/zfs`, rename"), "{refusal}");
-    eventually("the datasets are unmounted", || {
-        host.shell("for point in pool/data/zfs/*-*; do if mountpoint -q $point; then umount -n $point; fi; done")
-    });
+    assert!(refusal.contains("are copies with the same ZFS datasets") && refusal.contains("unmount the datasets in both"), "{refusal}");
+    assert!(refusal.contains(&format!("rename `{}/pool/data/zfs`", host.shell("pwd -P").unwrap())), "{refusal}");
+    host.unmount_datasets();
     host.shell("mv pool/data/zfs pool/data/old; for point in pool/copy/zfs/*-*; do mv $point pool/; mkdir $point; done").unwrap();
     host.start_daemon("copy");
     assert_eq!(h1.run(&["diff", "one"]).unwrap(), "A /file");
@@ -141,6 +147,34 @@ fn a_copy_of_a_data_directory_and_an_unmounted_dataset_are_refused_and_the_remed
     host.shell("zfs mount tank/data").unwrap();
     host.start_daemon("data");
     assert_eq!(host.count("tank/data/rcon-"), 1);
+    host.stop_daemon();
+
+    host.shell("zfs create tank/backup").unwrap();
+    eventually("the dataset is unmounted", || host.shell("zfs umount tank/backup"));
+    let refusal = host.refusal("backup");
+    assert!(refusal.contains("run `zfs set canmount=noauto tank/backup`"), "{refusal}");
+    host.shell("zfs set canmount=noauto tank/backup").unwrap();
+    host.start_daemon("backup");
+}
+
+#[test]
+fn a_data_directory_that_was_sent_with_its_datasets_opens_beside_its_original() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    host.stop_daemon();
+    host.shell("zfs create tank/old").unwrap();
+    host.start_daemon("old");
+    host.0.import_image("h1");
+    h1.run(&["run", "--name", "one", "--network", "none", IMAGE, "sh", "-c", "echo run >> /runs; cat /runs"]).unwrap();
+    host.stop_daemon();
+    host.unmount_datasets();
+    host.shell("zfs snapshot -r tank/old@move; zfs send -R tank/old@move > stream; zfs recv -u tank/new < stream; zfs mount tank/new")
+        .unwrap();
+    for directory in ["new", "old"] {
+        host.start_daemon(directory);
+        assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun", "{directory}");
+        host.stop_daemon();
+    }
 }
 
 #[test]

@@ -45,7 +45,10 @@ fn check_not_a_copy(own: &Path, dataset: &str, root: &str) -> io::Result<Option<
     };
     // A dataset's mount point is in the directory that used it last.
     let mut users = listing.lines().filter_map(parse).filter_map(|found| found.mount_point.parent()).filter(|user| user.is_absolute());
-    let has_same_root = |user: &Path| fs::read_to_string(user.join(ROOT)).is_ok_and(|other| other == root);
+    // `zfs send -R` keeps the mount points and the file, but its copy has its own datasets.
+    let has_same_root = |user: &Path| {
+        fs::read_to_string(user.join(ROOT)).is_ok_and(|other| other == root) && dataset_of(user).is_ok_and(|other| other == dataset)
+    };
     Ok(users.find(|user| inode(user) != inode(own) && has_same_root(user)).map(|user| copy_refusal(own, user)))
 }
 
@@ -80,7 +83,8 @@ fn unmounted_refusal(data_dir: &Path, dataset: &FileSystem<'_>) -> String {
     let word = shlex::try_quote(name).unwrap_or_default();
     format!(
         "`{path}` belongs on the ZFS dataset `{name}`, which is not mounted; \
-         move anything in `{point}` away and run `zfs mount {word}`, or choose another `data_dir`"
+         stop rcond, move anything in `{point}` away and run `zfs mount {word}`, \
+         or, if the dataset is not meant to be mounted, run `zfs set canmount=noauto {word}`"
     )
 }
 
@@ -89,7 +93,7 @@ fn copy_refusal(own: &Path, other: &Path) -> String {
     let (own, other) = (own.display(), other.display());
     format!(
         "`{own}` and `{other}` are copies with the same ZFS datasets, so each could destroy the other's containers; \
-         use the other data directory, or, to replace it, unmount the datasets in `{other}`, rename that directory, \
+         use the other data directory, or, to replace it, stop all containers, unmount the datasets in both, rename `{other}`, \
          and move the contents of the subdirectories of `{own}` away"
     )
 }
