@@ -132,6 +132,8 @@ fn a_copy_of_a_data_directory_and_an_unmounted_dataset_are_refused_and_the_remed
     let refusal = host.refusal("copy");
     assert!(refusal.contains("are copies with the same ZFS datasets") && refusal.contains("unmount the datasets in both"), "{refusal}");
     assert!(refusal.contains(&format!("rename `{}/pool/data/zfs`", host.shell("pwd -P").unwrap())), "{refusal}");
+    let with_overlayfs = host.shell(&format!("! timeout 30 {}copy 2>&1", DAEMON.replace("zfs", "overlayfs"))).unwrap();
+    assert!(with_overlayfs.contains("are copies with the same ZFS datasets"), "{with_overlayfs}");
     host.unmount_datasets();
     host.shell("mv pool/data/zfs pool/data/old; for point in pool/copy/zfs/*-*; do mv $point pool/; mkdir $point; done").unwrap();
     host.start_daemon("copy");
@@ -155,6 +157,64 @@ fn a_copy_of_a_data_directory_and_an_unmounted_dataset_are_refused_and_the_remed
     assert!(refusal.contains("run `zfs set canmount=noauto tank/backup`"), "{refusal}");
     host.shell("zfs set canmount=noauto tank/backup").unwrap();
     host.start_daemon("backup");
+}
+
+#[test]
+fn an_unmounted_data_directory_is_refused_even_if_zfs_does_not_mount_it_automatically() {
+    let Some(host) = Host::start() else { return };
+    let volumes = || host.shell("rconctl volume ls -q").unwrap();
+    host.stop_daemon();
+    for (name, property) in [("manual", "canmount=noauto"), ("legacy", "mountpoint=legacy")] {
+        let unmount = || {
+            eventually("the dataset is unmounted", || host.shell(&format!("zfs umount tank/{name}")));
+            host.shell(&format!("zfs set {property} tank/{name}")).unwrap();
+        };
+        host.shell(&format!("zfs create tank/{name}")).unwrap();
+        host.start_daemon(name);
+        host.shell("rconctl volume create kept").unwrap();
+        host.stop_daemon();
+        // A backup has the same properties, and must not be taken for the data directory.
+        host.shell(&format!("zfs snapshot -r tank/{name}@b; zfs send -R tank/{name}@b > stream; zfs recv -u tank/backup-{name} < stream"))
+            .unwrap();
+        unmount();
+        let refusal = host.refusal(name);
+        assert!(refusal.contains(&format!("has data on the ZFS dataset `tank/{name}`, which is not mounted")), "{refusal}");
+
+        host.shell(&format!("zfs inherit mountpoint tank/{name}; mountpoint -q pool/{name} || zfs mount tank/{name}")).unwrap();
+        host.start_daemon(name);
+        assert_eq!(volumes(), "kept");
+        host.stop_daemon();
+
+        unmount();
+        let remedy = refusal.split('`').find(|quoted| quoted.starts_with("zfs inherit")).unwrap();
+        host.shell(remedy).unwrap();
+        host.start_daemon(name);
+        assert_eq!(volumes(), "");
+        host.stop_daemon();
+
+        // OpenZFS mounts over files, so an empty data directory can lie hidden below the one in use.
+        host.shell(&remedy.replace("inherit rcon:data-dir", &format!("set rcon:data-dir=$(pwd -P)/pool/{name}"))).unwrap();
+        assert!(host.refusal(name).contains(remedy));
+    }
+}
+
+#[test]
+fn a_data_directory_that_was_copied_without_its_datasets_is_refused_and_the_remedy_keeps_its_volumes() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    let run =
+        ["run", "--name", "one", "--network", "none", "-v", "kept:/data", IMAGE, "sh", "-c", "echo run >> /data/runs; cat /data/runs"];
+    h1.run(&run).unwrap();
+    host.stop_daemon();
+    host.shell("zfs create tank/copy; cp -a pool/data/. pool/copy").unwrap();
+    let refusal = host.refusal("copy");
+    assert!(refusal.contains(&format!("rename `{}/pool/copy/zfs`", host.shell("pwd -P").unwrap())), "{refusal}");
+    host.shell("mv pool/copy/zfs pool/copy/old").unwrap();
+    host.start_daemon("copy");
+    assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
+    host.stop_daemon();
+    host.start_daemon("data");
+    assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
 }
 
 #[test]

@@ -71,6 +71,8 @@ impl Inner {
         make(data_dir)?;
         if options.storage == StorageDriver::Zfs {
             crate::zfs::check_data_dir(data_dir)?;
+        } else {
+            crate::zfs::check_older_datasets(data_dir)?;
         }
         make(&containers(data_dir))?;
         make(&shims(&options.run_dir))?;

@@ -2,7 +2,12 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
-use super::{DIRECTORY, ROOT, command::zfs, lookup::dataset_of};
+use super::{
+    DATA_DIR_PROPERTY, DIRECTORY, Datasets, ROOT, ROOT_PREFIX,
+    command::{exists, zfs},
+    lookup::dataset_of,
+    recorded_data_dir,
+};
 use crate::error::EngineError;
 
 const LIST: [&str; 6] = ["list", "-H", "-t", "filesystem", "-o", "name,canmount,mountpoint"];
@@ -17,7 +22,6 @@ struct FileSystem<'a> {
 
 /// Writes nothing: zfs-fuse does not mount a dataset on a directory that has files. Blocks.
 pub(crate) fn check_data_dir(data_dir: &Path) -> Result<(), EngineError> {
-    let refused = |reason| EngineError::Invalid { what: "storage driver", reason };
     let dataset = dataset_of(data_dir).map_err(|error| {
         let path = data_dir.display();
         refused(format!("the storage driver zfs needs a data directory on ZFS, and `{path}` does not appear to be: {error}"))
@@ -26,23 +30,42 @@ pub(crate) fn check_data_dir(data_dir: &Path) -> Result<(), EngineError> {
     obstacle.map(refused).map_or(Ok(()), Err)
 }
 
+/// For a daemon with another driver, which still mounts and destroys the datasets of older containers. It may have no ZFS. Blocks.
+pub(crate) fn check_older_datasets(data_dir: &Path) -> Result<(), EngineError> {
+    let find = || {
+        let root = fs::read_to_string(data_dir.join(DIRECTORY).join(ROOT))?;
+        check_not_a_copy(&data_dir.canonicalize()?, &dataset_of(data_dir)?, &root)
+    };
+    find().ok().flatten().map(refused).map_or(Ok(()), Err)
+}
+
+fn refused(reason: String) -> EngineError {
+    EngineError::Invalid { what: "storage driver", reason }
+}
+
 fn find_obstacle(data_dir: &Path, dataset: &str) -> io::Result<Option<String>> {
     let data_dir = data_dir.canonicalize()?;
-    let own = data_dir.join(DIRECTORY);
-    match fs::read_to_string(own.join(ROOT)) {
-        Ok(root) => check_not_a_copy(&own, dataset, &root),
-        // Only at the first start: a backup of a dataset may have the same mount point as the dataset.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => check_mounted(&data_dir),
-        Err(error) => Err(error),
+    let root = match fs::read_to_string(data_dir.join(DIRECTORY).join(ROOT)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        other => Some(other?),
+    };
+    if let Some(refusal) = check_not_displaced(&data_dir, dataset, root.as_deref().map(str::trim))? {
+        return Ok(Some(refusal));
     }
+    // Only at the first start: a backup of a dataset may have the same mount point as the dataset.
+    let Some(root) = root else { return check_mounted(&data_dir) };
+    let parent = format!("{dataset}/{}", root.trim());
+    if exists(&parent)? {
+        return check_not_a_copy(&data_dir, dataset, &root);
+    }
+    let needs_datasets = !Datasets::new(&data_dir).mount_points().is_empty();
+    Ok(needs_datasets.then(|| missing_datasets_refusal(&data_dir.join(DIRECTORY), &parent)))
 }
 
 /// The refusal, if another directory has the same datasets. `root` is the content of the file that names their parent.
-fn check_not_a_copy(own: &Path, dataset: &str, root: &str) -> io::Result<Option<String>> {
-    let listing = match zfs(&[&LIST[..], &["-r", &format!("{dataset}/{}", root.trim())]].concat()) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other?,
-    };
+fn check_not_a_copy(data_dir: &Path, dataset: &str, root: &str) -> io::Result<Option<String>> {
+    let own = &data_dir.join(DIRECTORY);
+    let listing = zfs(&[&LIST[..], &["-r", &format!("{dataset}/{}", root.trim())]].concat())?;
     // A dataset's mount point is in the directory that used it last.
     let mut users = listing.lines().filter_map(parse).filter_map(|found| found.mount_point.parent()).filter(|user| user.is_absolute());
     // `zfs send -R` keeps the mount points and the file, but its copy has its own datasets.
@@ -57,6 +80,18 @@ fn check_mounted(data_dir: &Path) -> io::Result<Option<String>> {
     let listing = zfs(&LIST)?;
     let missing = listing.lines().filter_map(parse).find(|found| is_missing_above(found, data_dir));
     Ok(missing.map(|found| unmounted_refusal(data_dir, &found)))
+}
+
+/// The refusal, if another dataset has a different data directory for this path. It does not depend on how that dataset is mounted.
+fn check_not_displaced(data_dir: &Path, dataset: &str, own_root: Option<&str>) -> io::Result<Option<String>> {
+    for root in zfs(&["list", "-H", "-t", "filesystem", "-o", "name"])?.lines() {
+        let Some((other, name)) = root.rsplit_once('/') else { continue };
+        let is_other_root = name.starts_with(ROOT_PREFIX) && other != dataset && Some(name) != own_root;
+        if is_other_root && recorded_data_dir(root)? == data_dir {
+            return Ok(Some(displaced_refusal(data_dir, other, root)));
+        }
+    }
+    Ok(None)
 }
 
 fn parse(line: &str) -> Option<FileSystem<'_>> {
@@ -85,6 +120,23 @@ fn unmounted_refusal(data_dir: &Path, dataset: &FileSystem<'_>) -> String {
         "`{path}` belongs on the ZFS dataset `{name}`, which is not mounted; \
          stop rcond, move anything in `{point}` away and run `zfs mount {word}`, \
          or, if the dataset is not meant to be mounted, run `zfs set canmount=noauto {word}`"
+    )
+}
+
+fn displaced_refusal(data_dir: &Path, other: &str, root: &str) -> String {
+    let (path, root) = (data_dir.display(), shlex::try_quote(root).unwrap_or_default());
+    format!(
+        "`{path}` has data on the ZFS dataset `{other}`, which is not mounted there; \
+         stop rcond and mount that dataset, or, if rcond should no longer use it, run `zfs inherit {DATA_DIR_PROPERTY} {root}`"
+    )
+}
+
+fn missing_datasets_refusal(own: &Path, parent: &str) -> String {
+    let own = own.display();
+    format!(
+        "the ZFS dataset `{parent}` with the containers' files does not exist, as in a data directory that was copied without it; \
+         move the original data directory with `zfs send -R`, or rename `{own}`, \
+         which resets each container to its image and keeps the volumes"
     )
 }
 

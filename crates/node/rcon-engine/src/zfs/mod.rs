@@ -31,12 +31,15 @@ use rcon_image::Digest;
 use rcon_types::MutexExt;
 
 use crate::{error::EngineError, overlay::unmount, volume::copy_layer};
-pub(crate) use check::check_data_dir;
+pub(crate) use check::{check_data_dir, check_older_datasets};
 use command::{Listed, exists, list, zfs};
 use lookup::dataset_of;
 
 const DIRECTORY: &str = "zfs";
 const ROOT: &str = "root";
+const ROOT_PREFIX: &str = "rcon-";
+/// A user property of the parent dataset: the path of its data directory at the last start. It can be read while nothing is mounted.
+const DATA_DIR_PROPERTY: &str = "rcon:data-dir";
 const LAYER: &str = "layer-";
 const CONTAINER: &str = "container-";
 const REMOVED: &str = "removed-";
@@ -63,7 +66,12 @@ impl Datasets {
     /// Creates the parent dataset.
     pub(crate) fn prepare(data_dir: &Path) -> Result<(), EngineError> {
         let datasets = Self::new(data_dir);
-        datasets.create_root().map_err(EngineError::io("create the ZFS dataset for", &datasets.dir))
+        datasets.create_root().map_err(EngineError::io("create the ZFS dataset for", &datasets.dir))?;
+        // A full pool may refuse this, and only a running daemon can remove containers to make room.
+        if let Err(error) = datasets.record_data_dir(data_dir) {
+            tracing::warn!(%error, "could not set the ZFS property {DATA_DIR_PROPERTY}; the next start tries again");
+        }
+        Ok(())
     }
 
     /// Where the layers up to one are mounted.
@@ -127,8 +135,8 @@ impl Datasets {
 
     /// Mounts all datasets, as after a reboot. Work that runs in a private mount namespace would not see a later mount.
     pub(crate) fn mount_all(&self) {
-        for name in self.entries().iter().filter(|name| name.starts_with(LAYER) || name.starts_with(CONTAINER)) {
-            if let Err(error) = self.mounted(name) {
+        for name in self.mount_points() {
+            if let Err(error) = self.mounted(&name) {
                 tracing::error!(error = %error.failure(), "a ZFS dataset is not mounted");
             }
         }
@@ -155,7 +163,7 @@ impl Datasets {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         let file = self.dir.join(ROOT);
         if !file.exists() {
-            let name = format!("rcon-{:016x}\n", getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?);
+            let name = format!("{ROOT_PREFIX}{:016x}\n", getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?);
             Replace::file(&file).mode(0o666).write(name.as_bytes())?;
         }
         let root = self.root()?;
@@ -163,6 +171,14 @@ impl Datasets {
             zfs(&["create", "-o", "mountpoint=none", root])?;
             // Only OpenZFS on Linux knows these; without them, files lose their access control lists.
             let _ = zfs(&["set", "acltype=posixacl", "xattr=sa", root]);
+        }
+        Ok(())
+    }
+
+    fn record_data_dir(&self, data_dir: &Path) -> io::Result<()> {
+        let (root, data_dir) = (self.root()?, data_dir.canonicalize()?);
+        if recorded_data_dir(root)? != data_dir {
+            zfs(&["set", &format!("{DATA_DIR_PROPERTY}={}", data_dir.display()), root])?;
         }
         Ok(())
     }
@@ -190,6 +206,11 @@ impl Datasets {
 
     fn entries(&self) -> Vec<String> {
         fs::read_dir(&self.dir).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
+    /// The names of the directories that should each have a dataset.
+    fn mount_points(&self) -> Vec<String> {
+        self.entries().into_iter().filter(|name| name.starts_with(LAYER) || name.starts_with(CONTAINER)).collect()
     }
 
     fn mountpoint_property(&self, name: &str) -> io::Result<String> {
@@ -249,6 +270,11 @@ impl Datasets {
         }
         ignore_missing(zfs(&["destroy", "-r", &dataset]).map(drop))
     }
+}
+
+/// Empty if there is none. The value of a backup does not count: its source is `received`.
+fn recorded_data_dir(root: &str) -> io::Result<PathBuf> {
+    Ok(zfs(&["get", "-H", "-s", "local", "-o", "value", DATA_DIR_PROPERTY, root])?.trim_end_matches('\n').into())
 }
 
 fn layer_name(layer: &Digest) -> String {
