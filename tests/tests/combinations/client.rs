@@ -81,7 +81,8 @@ fn get(address: SocketAddr) -> anyhow::Result<String> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").context("write")?;
     let mut response = String::new();
-    stream.read_to_string(&mut response).context("read")?;
+    let local = stream.local_addr()?;
+    stream.read_to_string(&mut response).with_context(|| format!("read at {local}, after {response:?}"))?;
     let page = response.split_once("\r\n\r\n").and_then(|(_, body)| body.strip_suffix('\n'));
     page.map(str::to_owned).with_context(|| format!("incomplete response {response:?}"))
 }

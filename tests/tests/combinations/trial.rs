@@ -22,6 +22,11 @@ trap 'sleep 0.1; kill $!; sleep 0.3; while pidof httpd >/dev/null; do sleep 0.1;
 httpd -f -h /www &
 wait
 "#;
+/// Lists the sockets and conntrack entries of unfinished HTTP connections, in each network namespace of a host.
+const LIST_CONNECTIONS: &str = r#"for namespace in /proc/self/ns/net /run/rcond/netns/*; do
+    echo "-- $namespace"
+    nsenter --net="$namespace" sh -c 'ss -HOtnio; cat /proc/net/nf_conntrack' | grep -E '(:|port=)80(8[0-9])? ' | grep -v TIME_WAIT
+done"#;
 const CONVERGENCE: Duration = Duration::from_secs(60);
 
 pub struct Trial<'a> {
@@ -73,8 +78,9 @@ impl<'a> Trial<'a> {
             ensure!(report.pages.keys().all(|page| pages.contains(page)), "{} answered with another version: {report:#?}", target.address);
             ensure!(
                 report.failures.is_empty() || expected.interrupted.contains(stack),
-                "requests to {} failed: {report:#?}",
-                target.address
+                "requests to {} failed: {report:#?}\n{}",
+                target.address,
+                self.connection_listing()
             );
             self.requests += report.pages.values().sum::<usize>() + report.failures.len();
         }
@@ -95,6 +101,14 @@ impl<'a> Trial<'a> {
         let list =
             |stack| self.cluster.rconctl(HOSTS[0]).line(&format!("service ps --no-trunc {}", service_name(stack))).unwrap_or_default();
         STACKS.map(list).join("\n")
+    }
+
+    /// Shows how far a failed request got.
+    fn connection_listing(&self) -> String {
+        let list = |host| {
+            self.cluster.lab.run(host, &["sh", "-c", LIST_CONNECTIONS]).map_or_else(|error| error.to_string(), |listed| listed.stdout)
+        };
+        HOSTS.map(|host| format!("== connections on {host}:\n{}", list(host))).concat()
     }
 
     /// The published ports and VIPs that exist before and after a step. A VIP is resolved once, as a proxy does it.
