@@ -133,9 +133,7 @@ impl Account {
                     Ok(order) => Ok(Some(order)),
                     // The CA has no renewal information, does not accept this predecessor, or does not name it in its response.
                     Err(instant_acme::Error::Unsupported(_)) => Ok(None),
-                    Err(instant_acme::Error::Api(problem)) if AcmeError::of_problem(&problem).consequence == Consequence::Failed => {
-                        Ok(None)
-                    }
+                    Err(instant_acme::Error::Api(problem)) if may_reject_predecessor(&problem) => Ok(None),
                     Err(instant_acme::Error::Other(other)) if !other.is::<AcmeError>() => Ok(None),
                     Err(error) => Err(AcmeError::from(error)),
                 }
@@ -252,6 +250,12 @@ pub(crate) fn storable(text: &str) -> Result<String, AcmeError> {
         return Err(AcmeError::failed(&format!("the CA has sent a URL or a token of more than {STORED_TEXT} bytes")));
     }
     Ok(text.to_owned())
+}
+
+/// Whether an order might succeed without `replaces`. A CA that cannot find that certificate may report an internal error, at every attempt.
+fn may_reject_predecessor(problem: &instant_acme::Problem) -> bool {
+    let is_internal = problem.r#type.as_deref().is_some_and(|kind| kind.ends_with(":serverInternal"));
+    is_internal || AcmeError::of_problem(problem).consequence == Consequence::Failed
 }
 
 /// `instant-acme` gives up after three rejected nonces.

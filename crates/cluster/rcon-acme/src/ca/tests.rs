@@ -87,6 +87,7 @@ async fn answer(request: Request<Incoming>, base: String, seen: Orders) -> Resul
         "/nonce" | "/new" => (200, json!({"status": "valid", "orders": url("list")})),
         "/order" if payload["identifiers"][0]["value"] == "limited.test" => (429, problem("rateLimited")),
         "/order" if payload["replaces"] == "old.id" => (409, problem("alreadyReplaced")),
+        "/order" if payload["replaces"] == "lost.id" => (500, problem("serverInternal")),
         "/order" => (201, order("shop.test", "pending")),
         "/ari/a.b" => (200, json!({"suggestedWindow": {"start": "2030-01-01T00:00:00Z", "end": "2030-01-01T00:00:01Z"}})),
         "/list" => {
@@ -125,11 +126,11 @@ async fn renewal_information_is_read_and_a_renewal_names_its_predecessor_if_the_
     let window = account.renewal_window("a.b").await.unwrap().unwrap();
     assert_eq!((window.start_ms, window.end_ms), (1_893_456_000_000, 1_893_456_001_000));
     assert!(account.renewal_window("other.id").await.is_err());
-    for predecessor in ["a.b", "old.id"] {
+    for predecessor in ["a.b", "old.id", "lost.id"] {
         account.new_order("shop.test", Some(predecessor)).await.unwrap();
     }
     let replaced: Vec<Value> = orders.lock().unwrap().iter().map(|order| order["replaces"].clone()).collect();
-    assert_eq!(replaced, [json!("a.b"), json!("old.id"), Value::Null]);
+    assert_eq!(replaced, [json!("a.b"), json!("old.id"), Value::Null, json!("lost.id"), Value::Null]);
 }
 
 #[tokio::test]
