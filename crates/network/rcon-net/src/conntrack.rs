@@ -3,7 +3,6 @@
 //! Numbers are those of `include/uapi/linux/netfilter/nfnetlink_conntrack.h`.
 
 use std::{
-    collections::BTreeSet,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
@@ -48,9 +47,9 @@ impl Tuple {
     }
 }
 
-struct Connection {
+pub(crate) struct Connection {
     original: Tuple,
-    reply: Tuple,
+    pub(crate) reply: Tuple,
     delete: Message,
 }
 
@@ -73,16 +72,21 @@ pub(crate) fn flush(socket: &mut Netlink, address: IpAddr) -> io::Result<()> {
     socket.batch(&[of(TUPLE_ORIGINAL), of(TUPLE_REPLY)])?.into_iter().collect()
 }
 
-/// Deletes the connections that `select` picks by their two directions, and returns what it was about: the replies' directions.
-pub(crate) fn delete(socket: &mut Netlink, select: impl Fn(&Tuple, &Tuple) -> bool) -> io::Result<BTreeSet<Tuple>> {
-    let dump = Message { kind: GET, flags: 0, body: vec![0; HEADER] };
-    let found = socket.dump(&dump)?;
-    let connections = found.iter().filter_map(|(_, body)| connection(body));
-    let (mut messages, mut replies) = (Vec::new(), BTreeSet::new());
-    for connection in connections.filter(|connection| select(&connection.original, &connection.reply)) {
-        messages.push(connection.delete);
-        replies.insert(connection.reply);
-    }
+/// Deletes the connections that `select` picks by their two directions.
+pub(crate) fn delete(socket: &mut Netlink, select: impl Fn(&Tuple, &Tuple) -> bool) -> io::Result<()> {
+    let found = find(socket, select)?;
+    delete_found(socket, found)
+}
+
+/// The connections that `select` picks by their two directions.
+pub(crate) fn find(socket: &mut Netlink, select: impl Fn(&Tuple, &Tuple) -> bool) -> io::Result<Vec<Connection>> {
+    let entries = socket.dump(&Message { kind: GET, flags: 0, body: vec![0; HEADER] })?;
+    Ok(entries.iter().filter_map(|(_, body)| connection(body)).filter(|found| select(&found.original, &found.reply)).collect())
+}
+
+/// Deletes those of the connections that still exist.
+pub(crate) fn delete_found(socket: &mut Netlink, connections: Vec<Connection>) -> io::Result<()> {
+    let messages: Vec<Message> = connections.into_iter().map(|connection| connection.delete).collect();
     for result in socket.batch(&messages)? {
         match result {
             // It ended by itself meanwhile.
@@ -90,18 +94,20 @@ pub(crate) fn delete(socket: &mut Netlink, select: impl Fn(&Tuple, &Tuple) -> bo
             _ => {}
         }
     }
-    Ok(replies)
+    Ok(())
 }
 
 fn connection(body: &[u8]) -> Option<Connection> {
     let (header, rest) = body.split_at_checked(HEADER)?;
-    let original = attribute::find(rest, TUPLE_ORIGINAL)?;
-    let mut request = Attributes::after(&[header[0], 0, 0, 0]).nest(TUPLE_ORIGINAL, Attributes::after(original));
+    let (original, reply) = (attribute::find(rest, TUPLE_ORIGINAL)?, attribute::find(rest, TUPLE_REPLY)?);
+    // The ID is a hash of the original tuple and the entry's place in memory, so a client that reuses its port often gets the same ID.
+    // Only the reply tuple shows that its new connection has another backend.
+    let mut request = Attributes::after(&[header[0], 0, 0, 0]).nest(TUPLE_REPLY, Attributes::after(reply));
     if let Some(id) = attribute::find(rest, ID) {
         request = request.bytes(ID, id);
     }
     let delete = Message { kind: DELETE, flags: 0, body: request.finish() };
-    Some(Connection { original: tuple(original)?, reply: tuple(attribute::find(rest, TUPLE_REPLY)?)?, delete })
+    Some(Connection { original: tuple(original)?, reply: tuple(reply)?, delete })
 }
 
 /// Types: addresses 1 {source 1 or 3, destination 2 or 4}, protocol 2 {number 1, what tells connections apart}.
@@ -120,3 +126,6 @@ pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
         _ => <[u8; 16]>::try_from(bytes).ok().map(|b| Ipv6Addr::from(b).into()),
     }
 }
+
+#[cfg(test)]
+mod tests;

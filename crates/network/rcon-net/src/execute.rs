@@ -299,7 +299,7 @@ impl Hands {
             return Ok(());
         }
         let own = reading::addresses(&mut handle.route)?.into_iter().map(|(_, address)| address.addr()).collect();
-        conntrack::delete(&mut handle.netfilter, |original, reply| publish::is_misled(original, reply, entrances, &own)).map(drop)
+        conntrack::delete(&mut handle.netfilter, |original, reply| publish::is_misled(original, reply, entrances, &own))
     }
 
     /// By address. The kernel walks a table of all namespaces for it, which is not for this thread where that is long.

@@ -69,18 +69,20 @@ fn forget(sockets: &mut Sockets, namespace: Namespace, addresses: &BTreeSet<IpAd
 
 /// Those of this host's own networks: whatever one of `addresses` has begun or answers.
 pub(crate) fn forget_own(host: &mut Netlink, addresses: &BTreeSet<IpAddr>) -> io::Result<()> {
-    conntrack::delete(host, |original, reply| addresses.contains(&original.source) || addresses.contains(&reply.source)).map(drop)
+    conntrack::delete(host, |original, reply| addresses.contains(&original.source) || addresses.contains(&reply.source))
 }
 
 /// Those of overlays, and in the host what the masquerade made of them.
 pub(crate) fn forget_overlays(overlay: &mut Netlink, host: &mut Netlink, addresses: &BTreeSet<IpAddr>) -> io::Result<()> {
     let concerned = |tuple: &conntrack::Tuple| addresses.contains(&tuple.source) || addresses.contains(&tuple.destination);
-    let replies = conntrack::delete(overlay, |original, reply| concerned(original) || concerned(reply))?;
-    if replies.is_empty() {
+    let found = conntrack::find(overlay, |original, reply| concerned(original) || concerned(reply))?;
+    if found.is_empty() {
         return Ok(());
     }
-    let masqueraded = Masqueraded::of(&replies);
-    conntrack::delete(host, |original, _| masqueraded.contains(original)).map(drop)
+    let masqueraded = Masqueraded::of(&found.iter().map(|connection| connection.reply.clone()).collect());
+    // The host comes first: once an overlay's entry is gone, another container's connection can get its port.
+    let in_host = conntrack::delete(host, |original, _| masqueraded.contains(original));
+    conntrack::delete_found(overlay, found).and(in_host)
 }
 
 /// Connections as they arrive in the host, indexed: both tables may have many thousands.

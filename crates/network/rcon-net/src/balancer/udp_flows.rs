@@ -47,5 +47,5 @@ pub(super) fn delete_stale(socket: &mut Netlink, frontends: &BTreeSet<Frontend>,
             && frontends.contains(&frontend)
             && pools.get(&frontend).is_none_or(|backends| !backends.contains(&backend))
     };
-    conntrack::delete(socket, is_stale).map(drop)
+    conntrack::delete(socket, is_stale)
 }
