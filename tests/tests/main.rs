@@ -18,6 +18,7 @@ mod compatibility;
 mod compose;
 mod containers;
 mod dashboard;
+mod data_mount;
 mod database;
 mod demo;
 mod deploy;

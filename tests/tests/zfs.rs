@@ -178,7 +178,7 @@ fn an_unmounted_data_directory_is_refused_even_if_zfs_does_not_mount_it_automati
             .unwrap();
         unmount();
         let refusal = host.refusal(name);
-        assert!(refusal.contains(&format!("has data on the ZFS dataset `tank/{name}`, which is not mounted")), "{refusal}");
+        assert!(refusal.contains(&format!("/pool/{name}`, which is not mounted")), "{refusal}");
 
         host.shell(&format!("zfs inherit mountpoint tank/{name}; mountpoint -q pool/{name} || zfs mount tank/{name}")).unwrap();
         host.start_daemon(name);
@@ -186,16 +186,28 @@ fn an_unmounted_data_directory_is_refused_even_if_zfs_does_not_mount_it_automati
         host.stop_daemon();
 
         unmount();
-        let remedy = refusal.split('`').find(|quoted| quoted.starts_with("zfs inherit")).unwrap();
+        let remedy = refusal.split('`').find(|quoted| quoted.starts_with("rm ")).unwrap();
         host.shell(remedy).unwrap();
         host.start_daemon(name);
         assert_eq!(volumes(), "");
         host.stop_daemon();
-
-        // OpenZFS mounts over files, so an empty data directory can lie hidden below the one in use.
-        host.shell(&remedy.replace("inherit rcon:data-dir", &format!("set rcon:data-dir=$(pwd -P)/pool/{name}"))).unwrap();
-        assert!(host.refusal(name).contains(remedy));
     }
+}
+
+#[test]
+fn a_data_directory_is_refused_until_its_pool_is_imported() {
+    let Some(host) = Host::start() else { return };
+    host.stop_daemon();
+    host.shell("truncate -s 256M second; zpool create -o cachefile=none -m $PWD/pool/second second $PWD/second").unwrap();
+    host.start_daemon("second/data");
+    host.shell("rconctl volume create kept").unwrap();
+    host.stop_daemon();
+    eventually("the pool is exported", || host.shell("zpool export second"));
+    let refusal = host.refusal("second/data");
+    assert!(refusal.contains("/pool/second`, which is not mounted") && refusal.contains("import its ZFS pool"), "{refusal}");
+    host.shell("zpool import -o cachefile=none -d $PWD second").unwrap();
+    host.start_daemon("second/data");
+    assert_eq!(host.shell("rconctl volume ls -q").unwrap(), "kept");
 }
 
 #[test]

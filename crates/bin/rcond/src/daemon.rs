@@ -23,6 +23,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
+    data_mount::DataMount,
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
@@ -53,11 +54,7 @@ pub fn run(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
 }
 
 async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
-    for directory in [&config.data_dir, &config.run_dir] {
-        make_directory(directory)?;
-    }
-    // As failures, which say how to mend it.
-    let engine = Engine::open(engine_options(&config)?).await.map_err(|error| error.failure())?;
+    let engine = open_engine(&config).await?;
     let group = config.socket_group.as_deref().map(|name| group_id(name, "socket_group")).transpose()?;
     // Before the agent starts containers, which may mount them.
     let docker_sockets = open_docker_sockets(&config, group, &engine)?;
@@ -172,6 +169,21 @@ fn make_directory(path: &Path) -> anyhow::Result<()> {
         .mode(0o711)
         .create(path)
         .with_context(|| format!("could not create directory `{}`", path.display()))
+}
+
+async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
+    let mount = DataMount::of(&config.data_dir)?;
+    mount.check()?;
+    for directory in [&config.data_dir, &config.run_dir] {
+        make_directory(directory)?;
+    }
+    // As failures, which say how to mend it.
+    let engine = Engine::open(engine_options(config)?).await.map_err(|error| error.failure())?;
+    // A disk may be full, and only a running daemon can remove containers to make room.
+    if let Err(error) = mount.update() {
+        warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");
+    }
+    Ok(engine)
 }
 
 fn engine_options(config: &Config) -> anyhow::Result<EngineOptions> {

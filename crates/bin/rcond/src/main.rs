@@ -17,6 +17,7 @@ mod attributes;
 mod config;
 mod control;
 mod daemon;
+mod data_mount;
 mod docker_sockets;
 mod doctor;
 #[cfg(target_env = "gnu")]
@@ -27,6 +28,7 @@ mod locking;
 mod log_escape;
 mod log_limit;
 mod logging;
+mod mount_table;
 mod node;
 mod reference;
 mod remap;

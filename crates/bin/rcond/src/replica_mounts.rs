@@ -1,18 +1,16 @@
 //! Unmounts the images of volumes with a standby, which outlive the daemon and would keep its data directory from being removed.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use nix::mount::{MntFlags, umount2};
 
+use crate::mount_table;
+
 /// The images keep their data, and the next daemon mounts them again.
 pub fn unmount_all(data_dir: &Path) -> anyhow::Result<()> {
     let Ok(data_dir) = data_dir.canonicalize() else { return Ok(()) };
-    let table = fs::read("/proc/self/mounts").context("could not list the mounts")?;
-    for point in mount_points(&String::from_utf8_lossy(&table), &data_dir) {
+    for point in mount_points(&mount_table::read()?, &data_dir) {
         umount2(&point, MntFlags::MNT_DETACH).with_context(|| format!("could not unmount `{}`", point.display()))?;
     }
     Ok(())
@@ -20,9 +18,7 @@ pub fn unmount_all(data_dir: &Path) -> anyhow::Result<()> {
 
 /// The images and their bind mounts in the data directory, the latest first.
 fn mount_points(table: &str, data_dir: &Path) -> Vec<PathBuf> {
-    let lines = table.lines().rev().map(|line| line.split(' '));
-    let mounts: Vec<_> =
-        lines.filter_map(|mut fields| Some((fields.next()?, PathBuf::from(fields.next()?.replace(r"\040", " "))))).collect();
+    let mounts = mount_table::parse(table);
     let replicas = data_dir.join("replicas");
     let is_image = |device: &str| mounts.iter().any(|(other, point)| *other == device && point.parent() == Some(replicas.as_path()));
     mounts.iter().filter(|(device, point)| point.starts_with(data_dir) && is_image(device)).map(|(_, point)| point.clone()).collect()

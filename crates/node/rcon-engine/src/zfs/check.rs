@@ -3,10 +3,9 @@
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
 use super::{
-    DATA_DIR_PROPERTY, DIRECTORY, Datasets, ROOT, ROOT_PREFIX,
+    DIRECTORY, Datasets, ROOT,
     command::{exists, zfs},
     lookup::dataset_of,
-    recorded_data_dir,
 };
 use crate::error::EngineError;
 
@@ -32,11 +31,15 @@ pub(crate) fn check_data_dir(data_dir: &Path) -> Result<(), EngineError> {
 
 /// For a daemon with another driver, which still mounts and destroys the datasets of older containers. It may have no ZFS. Blocks.
 pub(crate) fn check_older_datasets(data_dir: &Path) -> Result<(), EngineError> {
-    let find = || {
-        let root = fs::read_to_string(data_dir.join(DIRECTORY).join(ROOT))?;
-        check_not_a_copy(&data_dir.canonicalize()?, &dataset_of(data_dir)?, &root)
-    };
-    find().ok().flatten().map(refused).map_or(Ok(()), Err)
+    let (Ok(root), Ok(dataset)) = (fs::read_to_string(data_dir.join(DIRECTORY).join(ROOT)), dataset_of(data_dir)) else { return Ok(()) };
+    match data_dir.canonicalize().and_then(|data_dir| check_not_a_copy(&data_dir, &dataset, &root)) {
+        Ok(Some(reason)) => return Err(refused(reason)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(%error, "could not check whether another data directory uses the same ZFS datasets");
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 fn refused(reason: String) -> EngineError {
@@ -46,14 +49,10 @@ fn refused(reason: String) -> EngineError {
 fn find_obstacle(data_dir: &Path, dataset: &str) -> io::Result<Option<String>> {
     let data_dir = data_dir.canonicalize()?;
     let root = match fs::read_to_string(data_dir.join(DIRECTORY).join(ROOT)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        other => Some(other?),
+        // Only at the first start: a backup of a dataset may have the same mount point as the dataset.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return check_mounted(&data_dir),
+        other => other?,
     };
-    if let Some(refusal) = check_not_displaced(&data_dir, dataset, root.as_deref().map(str::trim))? {
-        return Ok(Some(refusal));
-    }
-    // Only at the first start: a backup of a dataset may have the same mount point as the dataset.
-    let Some(root) = root else { return check_mounted(&data_dir) };
     let parent = format!("{dataset}/{}", root.trim());
     if exists(&parent)? {
         return check_not_a_copy(&data_dir, dataset, &root);
@@ -82,18 +81,6 @@ fn check_mounted(data_dir: &Path) -> io::Result<Option<String>> {
     Ok(missing.map(|found| unmounted_refusal(data_dir, &found)))
 }
 
-/// The refusal, if another dataset has a different data directory for this path. It does not depend on how that dataset is mounted.
-fn check_not_displaced(data_dir: &Path, dataset: &str, own_root: Option<&str>) -> io::Result<Option<String>> {
-    for root in zfs(&["list", "-H", "-t", "filesystem", "-o", "name"])?.lines() {
-        let Some((other, name)) = root.rsplit_once('/') else { continue };
-        let is_other_root = name.starts_with(ROOT_PREFIX) && other != dataset && Some(name) != own_root;
-        if is_other_root && recorded_data_dir(root)? == data_dir {
-            return Ok(Some(displaced_refusal(data_dir, other, root)));
-        }
-    }
-    Ok(None)
-}
-
 fn parse(line: &str) -> Option<FileSystem<'_>> {
     let mut fields = line.splitn(3, '\t');
     Some(FileSystem { name: fields.next()?, is_automatic: fields.next()? == "on", mount_point: Path::new(fields.next()?) })
@@ -120,14 +107,6 @@ fn unmounted_refusal(data_dir: &Path, dataset: &FileSystem<'_>) -> String {
         "`{path}` belongs on the ZFS dataset `{name}`, which is not mounted; \
          stop rcond, move anything in `{point}` away and run `zfs mount {word}`, \
          or, if the dataset is not meant to be mounted, run `zfs set canmount=noauto {word}`"
-    )
-}
-
-fn displaced_refusal(data_dir: &Path, other: &str, root: &str) -> String {
-    let (path, root) = (data_dir.display(), shlex::try_quote(root).unwrap_or_default());
-    format!(
-        "`{path}` has data on the ZFS dataset `{other}`, which is not mounted there; \
-         stop rcond and mount that dataset, or, if rcond should no longer use it, run `zfs inherit {DATA_DIR_PROPERTY} {root}`"
     )
 }
 

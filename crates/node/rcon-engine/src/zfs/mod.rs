@@ -38,8 +38,6 @@ use lookup::dataset_of;
 const DIRECTORY: &str = "zfs";
 const ROOT: &str = "root";
 const ROOT_PREFIX: &str = "rcon-";
-/// A user property of the parent dataset: the path of its data directory at the last start. It can be read while nothing is mounted.
-const DATA_DIR_PROPERTY: &str = "rcon:data-dir";
 const LAYER: &str = "layer-";
 const CONTAINER: &str = "container-";
 const REMOVED: &str = "removed-";
@@ -66,12 +64,7 @@ impl Datasets {
     /// Creates the parent dataset.
     pub(crate) fn prepare(data_dir: &Path) -> Result<(), EngineError> {
         let datasets = Self::new(data_dir);
-        datasets.create_root().map_err(EngineError::io("create the ZFS dataset for", &datasets.dir))?;
-        // A full pool may refuse this, and only a running daemon can remove containers to make room.
-        if let Err(error) = datasets.record_data_dir(data_dir) {
-            tracing::warn!(%error, "could not set the ZFS property {DATA_DIR_PROPERTY}; the next start tries again");
-        }
-        Ok(())
+        datasets.create_root().map_err(EngineError::io("create the ZFS dataset for", &datasets.dir))
     }
 
     /// Where the layers up to one are mounted.
@@ -175,14 +168,6 @@ impl Datasets {
         Ok(())
     }
 
-    fn record_data_dir(&self, data_dir: &Path) -> io::Result<()> {
-        let (root, data_dir) = (self.root()?, data_dir.canonicalize()?);
-        if recorded_data_dir(root)? != data_dir {
-            zfs(&["set", &format!("{DATA_DIR_PROPERTY}={}", data_dir.display()), root])?;
-        }
-        Ok(())
-    }
-
     /// The parent is looked up at each start, because a pool can be imported under another name.
     fn root(&self) -> io::Result<&str> {
         if let Some(root) = self.root.get() {
@@ -270,11 +255,6 @@ impl Datasets {
         }
         ignore_missing(zfs(&["destroy", "-r", &dataset]).map(drop))
     }
-}
-
-/// Empty if there is none. The value of a backup does not count: its source is `received`.
-fn recorded_data_dir(root: &str) -> io::Result<PathBuf> {
-    Ok(zfs(&["get", "-H", "-s", "local", "-o", "value", DATA_DIR_PROPERTY, root])?.trim_end_matches('\n').into())
 }
 
 fn layer_name(layer: &Digest) -> String {

@@ -36,6 +36,10 @@ pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
     attach("tmpfs", Path::new("/run"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))?;
     if let Some((image, point, options)) = &plan.disk {
         command::run(Command::new("mount").args(["-o", options]).arg(image).arg(point))?;
+        // Otherwise rcond would miss this disk in a later lab of the same name.
+        let records = Path::new("/var/lib/rcond-mounts");
+        fs::create_dir_all(records).map_err(|error| LabError::file("create", records, error))?;
+        attach("tmpfs", records, safe, None)?;
     }
     Ok(())
 }
