@@ -28,12 +28,15 @@ fn a_missing_mount_is_refused_but_data_that_was_moved_off_it_opens() {
 
     // The package starts rcond at once, so an older data directory usually lies below the mount.
     with_daemon("rconctl volume create old");
-    shell("cp -a 'my data' disk").unwrap();
+    shell("mkdir disk empty; mount -t tmpfs disk disk; cp -a 'my data/.' disk").unwrap();
     mount();
     with_daemon("rconctl volume create recent");
     unmount();
     let refusal = shell(&format!("! timeout 30 {DAEMON}/ 2>&1")).unwrap();
     assert!(refusal.contains("my data`, which is not mounted"), "{refusal}");
+    let bound_to_nothing = shell(&format!("mount --bind empty 'my data'; ! timeout 30 {DAEMON} 2>&1")).unwrap();
+    assert!(bound_to_nothing.contains("which is not mounted"), "{bound_to_nothing}");
+    unmount();
     mount();
     assert_eq!(volumes(), "old\nrecent");
 
@@ -48,4 +51,10 @@ fn a_missing_mount_is_refused_but_data_that_was_moved_off_it_opens() {
     assert_eq!(volumes(), "old\nrecent");
     shell("rm -r 'my data'").unwrap();
     assert_eq!(volumes(), "");
+
+    mount();
+    assert_eq!(volumes(), "old\nrecent");
+    shell("rm -r disk/*").unwrap();
+    assert_eq!(volumes(), "");
+    shell("grep 'was emptied or replaced' rcond.log").unwrap();
 }

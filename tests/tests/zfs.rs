@@ -220,12 +220,26 @@ fn a_data_directory_that_was_copied_without_its_datasets_is_refused_and_the_reme
     host.stop_daemon();
     host.shell("zfs create tank/copy; cp -a pool/data/. pool/copy").unwrap();
     let refusal = host.refusal("copy");
-    assert!(refusal.contains(&format!("rename `{}/pool/copy/zfs`", host.shell("pwd -P").unwrap())), "{refusal}");
+    assert!(refusal.contains(&format!("move the directory `{}/pool/copy/zfs` aside", host.shell("pwd -P").unwrap())), "{refusal}");
     host.shell("mv pool/copy/zfs pool/copy/old").unwrap();
     host.start_daemon("copy");
     assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
     host.stop_daemon();
     host.start_daemon("data");
+    assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
+}
+
+#[test]
+fn a_data_directory_that_was_moved_within_its_pool_opens_after_a_rename_of_its_datasets() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    h1.run(&["run", "--name", "one", "--network", "none", IMAGE, "sh", "-c", "echo run >> /runs; cat /runs"]).unwrap();
+    host.stop_daemon();
+    host.unmount_datasets();
+    host.shell("zfs create tank/moved; mv pool/data/* pool/moved").unwrap();
+    assert!(host.refusal("moved").contains("`zfs rename`"));
+    host.shell("root=$(cat pool/moved/zfs/root); zfs rename tank/$root tank/moved/$root").unwrap();
+    host.start_daemon("moved");
     assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
 }
 

@@ -2,12 +2,12 @@
 //! mount usually hides.
 //!
 //! A record outside that file system names its mount point. The data directory has a copy of the record, so data that was moved to another
-//! file system on purpose is recognised. The format is a random ID, a newline and the mount point.
+//! file system on purpose is recognised. The format is a random ID that changes at each start, a newline and the mount point.
 
 use std::{
     collections::BTreeSet,
     fs, io,
-    os::unix::ffi::OsStrExt,
+    os::unix::{ffi::OsStrExt, fs::MetadataExt},
     path::{Path, PathBuf},
 };
 
@@ -42,32 +42,41 @@ impl<'a> DataMount<'a> {
     /// Writes nothing, because some file systems cannot be mounted on a directory that has files.
     pub fn check(&self) -> anyhow::Result<()> {
         let record = read(&self.record)?;
-        let Some(missing) = mount_point_in(&record).filter(|point| !self.mount_points.contains(*point)) else { return Ok(()) };
+        let Some(point) = mount_point_in(&record) else { return Ok(()) };
         if read(&self.data_dir.join(COPY))? == record {
             return Ok(());
         }
-        let (data_dir, missing, record) = (self.data_dir.display(), missing.display(), self.record.display());
-        let message = format!("the data directory `{data_dir}` belongs on a file system at `{missing}`, which is not mounted");
-        let hint = format!("mount it, or import its ZFS pool; to start without the data on it, run `rm {record}`");
+        let (data_dir, record) = (self.data_dir.display(), self.record.display());
+        if self.has_separate_file_system(point) {
+            tracing::warn!(%data_dir, "the data directory was emptied or replaced since the last start");
+            return Ok(());
+        }
+        let message = format!("the data directory `{data_dir}` belongs on a file system at `{}`, which is not mounted", point.display());
+        let hint = format!("mount it, or import its ZFS pool; if it is lost, stop rcond, restore any backup, and run `rm {record}`");
         Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into())
     }
 
     /// Brings the record up to date. The caller must hold the data directory's lock.
     pub fn update(&self) -> anyhow::Result<()> {
         let data_dir = self.data_dir.canonicalize()?;
-        let point = data_dir.ancestors().find(|path| self.mount_points.contains(*path)).filter(|point| !self.record.starts_with(point));
-        let (record, copy) = (read(&self.record)?, data_dir.join(COPY));
-        if mount_point_in(&record) == point && (point.is_none() || read(&copy)? == record) {
-            return Ok(());
+        let point = data_dir.ancestors().find(|path| self.has_separate_file_system(path)).filter(|point| !self.record.starts_with(point));
+        // Otherwise an interruption below could cause a false refusal.
+        if mount_point_in(&read(&self.record)?).is_some_and(|old| Some(old) != point) {
+            fs::remove_file(&self.record).with_context(|| format!("could not remove `{}`", self.record.display()))?;
         }
-        // In this order, an interruption cannot cause a false refusal.
-        ignore_missing(fs::remove_file(&self.record))?;
+        let copy = data_dir.join(COPY);
         let Some(point) = point else { return Ok(ignore_missing(fs::remove_file(copy))?) };
         let record = format!("{:016x}\n{}", getrandom::u64().map_err(anyhow::Error::msg)?, point.display());
         fs::create_dir_all(RECORDS).with_context(|| format!("could not create `{RECORDS}`"))?;
         [&copy, &self.record].into_iter().try_for_each(|path| {
             Replace::file(path).write(record.as_bytes()).with_context(|| format!("could not write `{}`", path.display()))
         })
+    }
+
+    /// A mount is not enough: a bind mount from a missing disk shows an empty directory of the root file system.
+    fn has_separate_file_system(&self, path: &Path) -> bool {
+        let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+        self.mount_points.contains(path) && device(path).is_some_and(|own| Some(own) != path.parent().and_then(device))
     }
 }
 

@@ -113,8 +113,8 @@ fn unmounted_refusal(data_dir: &Path, dataset: &FileSystem<'_>) -> String {
 fn missing_datasets_refusal(own: &Path, parent: &str) -> String {
     let own = own.display();
     format!(
-        "the ZFS dataset `{parent}` with the containers' files does not exist, as in a data directory that was copied without it; \
-         move the original data directory with `zfs send -R`, or rename `{own}`, \
+        "the ZFS dataset `{parent}` with the layers and containers does not exist, as in a data directory that was copied without it; \
+         stop rcond and move that dataset here with `zfs rename` or `zfs send -R`, or move the directory `{own}` aside, \
          which resets each container to its image and keeps the volumes"
     )
 }
