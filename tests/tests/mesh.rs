@@ -129,6 +129,28 @@ fn a_node_without_a_task_forwards_clients_encrypted_and_with_their_address() {
 }
 
 #[test]
+fn a_waiting_client_is_disconnected_when_its_port_or_its_service_is_removed() {
+    let Some(cluster) = cluster(2) else { return };
+    let (outside, h1) = (outside(&cluster), cluster.rconctl("h1"));
+    create_web(&cluster, "--network app -p 8080:80 -p 8081:81 -p 8082:82");
+    let nodes = ["10.99.0.11", "[fd00:99::11]", "10.99.0.12"];
+    for (port, change) in [(81, "service update --no-resolve-image --publish-rm 81 web"), (82, "service rm web")] {
+        nodes.iter().for_each(|node| wait_for_answers(&outside, &format!("{node}:8080"), "h2<own"));
+        // It outlives the task, so only the node can end its connections.
+        let _server = inside(&container(&cluster, "h2"), || TcpListener::bind(("::", port))).unwrap();
+        let clients = nodes.map(|node| connect(&outside, &format!("{node}:80{port}")).unwrap());
+        h1.run(&Vec::from_iter(change.split(' '))).unwrap();
+        for mut client in clients {
+            eventually("the client is reset", || {
+                let read = client.read(&mut [0]).map_err(|error| error.kind());
+                ensure!(read == Err(io::ErrorKind::ConnectionReset), "{client:?}: {read:?}");
+                Ok(())
+            });
+        }
+    }
+}
+
+#[test]
 fn a_service_without_a_network_is_published_and_the_mesh_goes_with_it() {
     let Some(cluster) = cluster(2) else { return };
     let (outside, h1) = (outside(&cluster), cluster.rconctl("h1"));

@@ -18,10 +18,13 @@ pub(crate) const GET: u16 = SUBSYSTEM | 1;
 pub(crate) const DELETE: u16 = SUBSYSTEM | 2;
 pub(crate) const TUPLE_ORIGINAL: u16 = 1;
 pub(crate) const TUPLE_REPLY: u16 = 2;
+pub(crate) const PROTOCOL_INFO: u16 = 4;
 const ID: u16 = 12;
 const FILTER: u16 = 25;
 /// `CTA_FILTER_F_CTA_IP_SRC` (`net/netfilter/nf_conntrack_netlink.c`): compare who sent.
 const BY_SOURCE: u32 = 1;
+/// Of `enum tcp_conntrack`.
+pub(crate) const TCP_ESTABLISHED: u8 = 3;
 /// Length of `struct nfgenmsg`.
 const HEADER: usize = 4;
 
@@ -48,8 +51,10 @@ impl Tuple {
 }
 
 pub(crate) struct Connection {
-    original: Tuple,
+    pub(crate) original: Tuple,
     pub(crate) reply: Tuple,
+    /// Whether it is TCP, and open in both directions.
+    pub(crate) is_established: bool,
     delete: Message,
 }
 
@@ -107,7 +112,12 @@ fn connection(body: &[u8]) -> Option<Connection> {
         request = request.bytes(ID, id);
     }
     let delete = Message { kind: DELETE, flags: 0, body: request.finish() };
-    Some(Connection { original: tuple(original)?, reply: tuple(reply)?, delete })
+    Some(Connection { original: tuple(original)?, reply: tuple(reply)?, is_established: tcp_state(rest) == Some(TCP_ESTABLISHED), delete })
+}
+
+/// Types of the protocol's info: TCP 1 {state 1}.
+pub(crate) fn tcp_state(attributes: &[u8]) -> Option<u8> {
+    attribute::find(attribute::find(attribute::find(attributes, PROTOCOL_INFO)?, 1)?, 1)?.first().copied()
 }
 
 /// Types: addresses 1 {source 1 or 3, destination 2 or 4}, protocol 2 {number 1, what tells connections apart}.

@@ -299,7 +299,14 @@ impl Hands {
             return Ok(());
         }
         let own = reading::addresses(&mut handle.route)?.into_iter().map(|(_, address)| address.addr()).collect();
-        conntrack::delete(&mut handle.netfilter, |original, reply| publish::is_misled(original, reply, entrances, &own))
+        let found = conntrack::find(&mut handle.netfilter, |original, reply| publish::is_misled(original, reply, entrances, &own))?;
+        let forwarded = found.iter().filter(|found| found.is_established && found.reply.source != found.original.destination);
+        let open: Vec<conntrack::Tuple> = forwarded.map(|found| found.original.clone()).collect();
+        conntrack::delete_found(&mut handle.netfilter, found)?;
+        if namespace == Namespace::Host {
+            crate::tcp_reset::reset_clients(&open);
+        }
+        Ok(())
     }
 
     /// By address. The kernel walks a table of all namespaces for it, which is not for this thread where that is long.

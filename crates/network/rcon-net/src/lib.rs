@@ -48,6 +48,7 @@ mod ruleset;
 mod socket;
 mod sysctl;
 mod tap;
+mod tcp_reset;
 mod throughput;
 mod traffic;
 pub mod tunnel_client;

@@ -12,7 +12,7 @@ use rcon_netplan::address::octets;
 
 use crate::{
     attribute::{self, Attributes},
-    conntrack::{self, DELETE, GET, SUBSYSTEM, TUPLE_ORIGINAL, TUPLE_REPLY},
+    conntrack::{self, DELETE, GET, PROTOCOL_INFO, SUBSYSTEM, TCP_ESTABLISHED, TUPLE_ORIGINAL, TUPLE_REPLY},
     firewall::HEADER,
     nf_tables::{header, request},
     socket::{Message, Netlink},
@@ -20,12 +20,10 @@ use crate::{
 
 const NEW: u16 = SUBSYSTEM;
 const STATUS: u16 = 3;
-const PROTOCOL_INFO: u16 = 4;
 const TIMEOUT: u16 = 7;
 /// `IPS_SEEN_REPLY | IPS_ASSURED | IPS_CONFIRMED`.
 const ESTABLISHED_STATUS: u32 = 0b1110;
 /// Of `enum tcp_conntrack`.
-const TCP_ESTABLISHED: u8 = 3;
 const TCP_TIME_WAIT: u8 = 7;
 const TCP_CLOSE: u8 = 8;
 /// A packet may create an entry between the deletion of the wrong one and the creation of ours.
@@ -51,11 +49,9 @@ impl Flow {
         (self.key.client.0, self.key.server.0)
     }
 
-    /// Types of the protocol's info: TCP 1 {state 1}.
     fn parse(attributes: &[u8]) -> Option<Self> {
         let reply = conntrack::tuple(attribute::find(attributes, TUPLE_REPLY)?)?;
-        let state = attribute::find(attributes, PROTOCOL_INFO).and_then(|info| attribute::find(attribute::find(info, 1)?, 1));
-        let is_open = reply.protocol == Protocol::Udp.number() || !matches!(state?, [TCP_TIME_WAIT | TCP_CLOSE]);
+        let is_open = reply.protocol == Protocol::Udp.number() || !matches!(conntrack::tcp_state(attributes)?, TCP_TIME_WAIT | TCP_CLOSE);
         let (client, server) = ((reply.destination, reply.destination_port()?), (reply.source, reply.source_port()?));
         let timeout_s = u32::from_be_bytes(*attribute::find(attributes, TIMEOUT)?.first_chunk()?);
         is_open.then_some(Self { key: Key { protocol: reply.protocol, client, server }, timeout_s })
