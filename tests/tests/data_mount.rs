@@ -1,60 +1,109 @@
-//! A data directory on a separate file system that is not mounted.
+//! Data on a separate file system that is missing, or that comes or goes while the daemon runs.
 
 use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{Cluster, eventually, machine_can};
 
-const DAEMON: &str = "rcond --run-dir /run/rcond --data-dir \"$PWD/my data\"";
+const DAEMON: &str = "rcond --run-dir /run/rcond --data-dir \"$PWD/var/my data\"";
+const MOUNT: &str = "mount --bind disk 'var/my data'";
+const UNMOUNT: &str = "umount --lazy 'var/my data'";
+
+/// Has the file systems `var` and `disk`.
+struct Host(Cluster);
+
+impl Host {
+    fn start() -> Option<Self> {
+        let host =
+            Self(machine_can().then(|| Cluster::hosts_with(vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }]))?);
+        host.run("for name in var disk; do mkdir $name; mount -t tmpfs $name $name; done");
+        Some(host)
+    }
+
+    /// Runs in the lab's directory.
+    fn shell(&self, line: &str) -> anyhow::Result<String> {
+        let line = format!("cd {}\n{line}", self.0.lab.directory().display());
+        Ok(self.0.lab.run("h1", &["sh", "-ec", &line])?.success()?.trim().to_owned())
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        self.shell(line).unwrap()
+    }
+
+    /// Starts the daemon, runs the line, and waits for the daemon's end.
+    fn until_exit(&self, line: &str) -> String {
+        self.run(&format!("{DAEMON} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
+        eventually("the daemon answers", || self.shell("rconctl info || { cat rcond.log >&2; false; }"));
+        let output = self.run(line);
+        eventually("the daemon has ended", || self.shell("test ! -e /proc/$(cat rcond.pid)"));
+        output
+    }
+
+    fn volume(&self, arguments: &str) -> String {
+        self.until_exit(&format!("rconctl volume {arguments}; kill $(cat rcond.pid)"))
+    }
+
+    /// Returns the command that the error offers.
+    #[track_caller]
+    fn assert_refused(&self, reason: &str) -> String {
+        let refusal = self.run(&format!("! timeout 30 {DAEMON}/ 2>&1"));
+        assert!(refusal.contains(reason), "{refusal}");
+        refusal.split('`').find(|quoted| quoted.starts_with("rm ")).unwrap().to_owned()
+    }
+}
 
 #[test]
 fn a_missing_mount_is_refused_but_data_that_was_moved_off_it_opens() {
-    if !machine_can() {
-        return;
-    }
-    let cluster = Cluster::hosts_with(vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }]);
-    let shell = |line: &str| -> anyhow::Result<String> {
-        let line = format!("cd {}\n{line}", cluster.lab.directory().display());
-        Ok(cluster.lab.run("h1", &["sh", "-ec", &line])?.success()?.trim().to_owned())
+    let Some(host) = Host::start() else { return };
+    let volumes_after = |line: &str| {
+        host.run(line);
+        host.volume("ls -q")
     };
-    let with_daemon = |line: &str| {
-        let pid = shell(&format!("{DAEMON} > rcond.log 2>&1 < /dev/null & echo $!")).unwrap();
-        eventually("the daemon answers", || shell("rconctl info || { cat rcond.log >&2; false; }"));
-        let output = shell(&format!("{line}; kill {pid}")).unwrap();
-        eventually("the daemon has ended", || shell(&format!("! grep -q rcond /proc/{pid}/cmdline")));
-        output
-    };
-    let volumes = || with_daemon("rconctl volume ls -q");
-    let mount = || shell("mount --bind disk 'my data'").unwrap();
-    let unmount = || shell("umount --lazy 'my data'").unwrap();
-
     // The package starts rcond at once, so an older data directory usually lies below the mount.
-    with_daemon("rconctl volume create old");
-    shell("mkdir disk empty; mount -t tmpfs disk disk; cp -a 'my data/.' disk").unwrap();
-    mount();
-    with_daemon("rconctl volume create recent");
-    unmount();
-    let refusal = shell(&format!("! timeout 30 {DAEMON}/ 2>&1")).unwrap();
-    assert!(refusal.contains("my data`, which is not mounted"), "{refusal}");
-    let bound_to_nothing = shell(&format!("mount --bind empty 'my data'; ! timeout 30 {DAEMON} 2>&1")).unwrap();
-    assert!(bound_to_nothing.contains("which is not mounted"), "{bound_to_nothing}");
-    unmount();
-    mount();
-    assert_eq!(volumes(), "old\nrecent");
+    host.volume("create old");
+    host.run(&format!("cp -a 'var/my data/.' disk; {MOUNT}"));
+    host.volume("create recent");
+    host.run(UNMOUNT);
+    let remedy = host.assert_refused("my data`, which is not mounted");
+    host.run("mkdir empty; mount --bind empty 'var/my data'");
+    host.assert_refused("my data`, which is not mounted");
+    assert_eq!(volumes_after(&format!("{UNMOUNT}; {MOUNT}")), "old\nrecent");
+    assert_eq!(volumes_after(&format!("{UNMOUNT}; {remedy}")), "old");
 
-    unmount();
-    shell(refusal.split('`').find(|quoted| quoted.starts_with("rm ")).unwrap()).unwrap();
-    assert_eq!(volumes(), "old");
+    assert_eq!(volumes_after(MOUNT), "old\nrecent");
+    assert_eq!(volumes_after(&format!("{UNMOUNT}; rm -r 'var/my data'/*; cp -a disk/* 'var/my data'")), "old\nrecent");
+    assert_eq!(volumes_after("rm -r 'var/my data'"), "");
+    host.run("grep 'was emptied or replaced' rcond.log");
+}
 
-    mount();
-    assert_eq!(volumes(), "old\nrecent");
-    unmount();
-    shell("rm -r 'my data'; cp -a disk 'my data'").unwrap();
-    assert_eq!(volumes(), "old\nrecent");
-    shell("rm -r 'my data'").unwrap();
-    assert_eq!(volumes(), "");
+#[test]
+fn a_lost_link_to_the_data_disk_is_refused() {
+    let Some(host) = Host::start() else { return };
+    let link = "ln -sT ../disk 'var/my data'";
+    host.run(link);
+    host.volume("create kept");
+    host.run("rm 'var/my data'");
+    host.assert_refused("restore the symbolic link");
+    host.run(link);
+    assert_eq!(host.volume("ls -q"), "kept");
+}
 
-    mount();
-    assert_eq!(volumes(), "old\nrecent");
-    shell("rm -r disk/*").unwrap();
-    assert_eq!(volumes(), "");
-    shell("grep 'was emptied or replaced' rcond.log").unwrap();
+#[test]
+fn a_missing_disk_with_only_the_volumes_is_refused() {
+    let Some(host) = Host::start() else { return };
+    let mount = "mkdir -p 'var/my data/volumes'; mount --bind disk 'var/my data/volumes'";
+    host.run(mount);
+    host.volume("create kept");
+    host.run("umount --lazy 'var/my data/volumes'");
+    host.assert_refused("volumes`, which is not mounted");
+    host.run(mount);
+    assert_eq!(host.volume("ls -q"), "kept");
+}
+
+#[test]
+fn the_daemon_exits_when_a_mount_or_an_unmount_replaces_its_data_directory() {
+    let Some(host) = Host::start() else { return };
+    for change in [MOUNT, UNMOUNT] {
+        host.until_exit(change);
+        host.run("grep 'was replaced while rcond ran' rcond.log");
+    }
 }

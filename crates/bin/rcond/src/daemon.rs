@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
-    data_mount::DataMount,
+    data_mount::{self, DataMount},
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
@@ -172,15 +172,16 @@ fn make_directory(path: &Path) -> anyhow::Result<()> {
 }
 
 async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
-    let mount = DataMount::of(&config.data_dir)?;
-    mount.check()?;
+    let mounts = DataMount::all(&config.data_dir)?;
+    mounts.iter().try_for_each(DataMount::check)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }
+    data_mount::exit_if_replaced(&config.data_dir).context("could not watch the data directory")?;
     // As failures, which say how to mend it.
     let engine = Engine::open(engine_options(config)?).await.map_err(|error| error.failure())?;
     // A disk may be full, and only a running daemon can remove containers to make room.
-    if let Err(error) = mount.update() {
+    for error in mounts.iter().filter_map(|mount| mount.update().err()) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");
     }
     Ok(engine)
