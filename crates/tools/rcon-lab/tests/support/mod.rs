@@ -26,7 +26,7 @@ impl TestLab {
     /// `change` gets the number of each host, from 1.
     pub fn with_each(hosts: usize, change: impl Fn(usize, &mut HostOptions)) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut options = options(directory.path(), hosts, |_| {});
+        let mut options = LabOptions { temporary: true, ..options(directory.path(), hosts, |_| {}) };
         options.hosts.iter_mut().enumerate().for_each(|(position, host)| change(position + 1, host));
         let lab = Lab::up(&options).unwrap();
         Self { lab, _directory: directory }
