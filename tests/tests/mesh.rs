@@ -4,12 +4,17 @@ use std::{
     collections::BTreeSet,
     io::{self, Read, Write},
     net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    os::fd::AsRawFd,
     path::{Path, PathBuf},
     thread,
     time::Duration,
 };
 
 use anyhow::ensure;
+use nix::{
+    errno::Errno,
+    sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, socket},
+};
 use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can};
 
 /// A web server that answers with its host name and the client's address.
@@ -53,6 +58,15 @@ fn connect(namespace: &Path, address: &str) -> io::Result<TcpStream> {
     let stream = inside(namespace, || TcpStream::connect_timeout(&address.parse().unwrap(), TIMEOUT))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     Ok(stream)
+}
+
+/// Over IPv4, always from the same port. An unanswered SYN fails with `EINPROGRESS`.
+fn connect_from_fixed_port(namespace: &Path, address: &str) -> nix::Result<TcpStream> {
+    let client = TcpStream::from(inside(namespace, || socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None))?);
+    client.set_read_timeout(Some(TIMEOUT)).and(client.set_write_timeout(Some(TIMEOUT))).unwrap();
+    bind(client.as_raw_fd(), &SockaddrIn::new(0, 0, 0, 0, 5000))?;
+    nix::sys::socket::connect(client.as_raw_fd(), &address.parse::<SockaddrIn>().unwrap())?;
+    Ok(client)
 }
 
 /// The name of the task that answers, and the client's address as it saw it; `own` if that is the client's real address.
@@ -134,13 +148,19 @@ fn a_waiting_client_is_disconnected_when_its_port_or_its_service_is_removed() {
     let (outside, h1) = (outside(&cluster), cluster.rconctl("h1"));
     create_web(&cluster, "--network app -p 8080:80 -p 8081:81 -p 8082:82");
     let nodes = ["10.99.0.11", "[fd00:99::11]", "10.99.0.12"];
+    let firewall = "add table inet wall; add chain inet wall input { type filter hook input priority 0; }; \
+                    add rule inet wall input tcp dport 8080-8082 ct state new,invalid drop; \
+                    add chain inet wall output { type filter hook output priority 0; }; \
+                    add rule inet wall output tcp sport 8080-8082 ct state new,invalid drop";
+    cluster.lab.run("h1", &["nft", firewall]).unwrap().success().unwrap();
     for (port, change) in [(81, "service update --no-resolve-image --publish-rm 81 web"), (82, "service rm web")] {
         nodes.iter().for_each(|node| wait_for_answers(&outside, &format!("{node}:8080"), "h2<own"));
         // It outlives the task, so only the node can end its connections.
         let _server = inside(&container(&cluster, "h2"), || TcpListener::bind(("::", port))).unwrap();
         let clients = nodes.map(|node| connect(&outside, &format!("{node}:80{port}")).unwrap());
+        let fixed = connect_from_fixed_port(&outside, &format!("10.99.0.11:80{port}")).unwrap();
         h1.run(&Vec::from_iter(change.split(' '))).unwrap();
-        for mut client in clients {
+        for mut client in clients.into_iter().chain([fixed]) {
             eventually("the client is reset", || {
                 let read = client.read(&mut [0]).map_err(|error| error.kind());
                 ensure!(read == Err(io::ErrorKind::ConnectionReset), "{client:?}: {read:?}");
@@ -148,6 +168,8 @@ fn a_waiting_client_is_disconnected_when_its_port_or_its_service_is_removed() {
             });
         }
     }
+    let again = connect_from_fixed_port(&outside, "10.99.0.11:8082");
+    assert_eq!(again.unwrap_err(), Errno::EINPROGRESS, "the firewall still drops new connections");
 }
 
 #[test]

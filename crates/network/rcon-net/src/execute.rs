@@ -304,7 +304,7 @@ impl Hands {
         let open: Vec<conntrack::Tuple> = forwarded.map(|found| found.original.clone()).collect();
         conntrack::delete_found(&mut handle.netfilter, found)?;
         if namespace == Namespace::Host {
-            crate::tcp_reset::reset_clients(&open);
+            crate::tcp_reset::reset_clients(&mut handle.netfilter, &open);
         }
         Ok(())
     }

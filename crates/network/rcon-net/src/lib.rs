@@ -11,6 +11,7 @@ mod balancer;
 mod capability;
 mod connections;
 mod conntrack;
+mod conntrack_entry;
 mod container_port;
 mod dns_redirect;
 mod egress;
