@@ -2,6 +2,7 @@
 
 use std::{
     env, fs,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -47,6 +48,19 @@ fn init_works_with_a_dynamically_linked_shim() {
     assert_init_works(&cluster);
 }
 
+/// Has the user's crates and settings, but keeps Git clones in `clones`. Its path is fixed, because cargo would rebuild crates that moved.
+fn cargo_home(clones: &Path) -> PathBuf {
+    let user = env::var_os("CARGO_HOME").map_or_else(|| env::home_dir().unwrap().join(".cargo"), PathBuf::from);
+    let home = profile_directory().with_file_name("install").join("cargo-home");
+    let _ = fs::remove_dir_all(&home);
+    fs::create_dir_all(&home).unwrap();
+    symlink(clones, home.join("git")).unwrap();
+    for name in ["registry", "config", "config.toml", ".package-cache"].into_iter().filter(|name| user.join(name).exists()) {
+        symlink(user.join(name), home.join(name)).unwrap();
+    }
+    home
+}
+
 /// Installs the last commit of this checkout. `RCON_INSTALL_DEBUG=1` installs with `--debug`; the target directory is kept between runs.
 #[test]
 #[ignore = "builds the programs once more, in over ten minutes; run by `./dev test --all`"]
@@ -60,6 +74,8 @@ fn programs_installed_from_git_run_an_overlay_and_init() {
     install.args(["install", "--locked", "--git", &format!("file://{}", checkout.display()), "rcond", "rconctl", "rcon-shim"]);
     install.arg("--root").arg(root.path()).arg("--target-dir").arg(profile_directory().with_file_name("install"));
     install.args(env::var_os("RCON_INSTALL_DEBUG").map(|_| "--debug"));
+    let clones = tempfile::tempdir().unwrap();
+    install.env("CARGO_HOME", cargo_home(clones.path()));
     // A user does not have what `./dev` puts into the environment of this test.
     install.current_dir(root.path()).env_remove("LIBSECCOMP_LINK_TYPE").env_remove("LIBSECCOMP_LIB_PATH");
     let installed = install.output().unwrap();
