@@ -264,6 +264,32 @@ fn a_data_directory_that_was_sent_with_its_datasets_opens_beside_its_original() 
 }
 
 #[test]
+fn a_container_whose_dataset_is_missing_is_not_reset_to_its_image() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    h1.run(&["run", "--name", "one", "--network", "none", IMAGE, "sh", "-c", "echo run >> /runs; cat /runs"]).unwrap();
+    let dataset = host.shell("zfs list -H -o name | grep /container-").unwrap();
+    // The rename also removes the mount point.
+    let lose_dataset = || {
+        host.stop_daemon();
+        host.unmount_datasets();
+        host.shell(&format!("zfs rename {dataset} tank/elsewhere")).unwrap();
+        host.start_daemon("data");
+    };
+    lose_dataset();
+    for line in ["start one", "diff one", "export -o one.tar one", "commit one two", "cp one:/runs runs"] {
+        let error = host.shell(&format!("! rconctl {line} 2>&1")).unwrap();
+        assert!(error.contains(&dataset) && error.contains("does not exist"), "{line}: {error}");
+    }
+    host.shell(&format!("zfs rename tank/elsewhere {dataset}")).unwrap();
+    assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
+
+    lose_dataset();
+    h1.run(&["rm", "one"]).unwrap();
+    eventually("its record is removed", || host.shell("rmdir pool/data/zfs/created"));
+}
+
+#[test]
 fn zfs_is_refused_for_a_data_directory_on_another_file_system_and_overlay2_means_overlayfs() {
     if !machine_can() {
         return;

@@ -8,6 +8,7 @@
 //! | `root` | a file with the name `rcon-<random>`, so that data directories on one dataset do not share datasets |
 //! | `layer-<chain id>` | the layers up to that one; complete once it has the snapshot `@ready` |
 //! | `container-<id>` | a container's root file system; `upper` in the container's directory is a link to it |
+//! | `created/container-<id>` | a file: that dataset was created; its mount point is no proof, because `zfs` may remove it |
 //! | `removed-<id>` | a file: the recorded intent to destroy that container's dataset |
 
 mod check;
@@ -26,7 +27,7 @@ use std::{
     time::Duration,
 };
 
-use rcon_disk::Replace;
+use rcon_disk::{Replace, ignore_missing};
 use rcon_image::Digest;
 use rcon_types::MutexExt;
 
@@ -40,6 +41,7 @@ const ROOT: &str = "root";
 const ROOT_PREFIX: &str = "rcon-";
 const LAYER: &str = "layer-";
 const CONTAINER: &str = "container-";
+const CREATED: &str = "created";
 const REMOVED: &str = "removed-";
 const READY: &str = "@ready";
 /// A dataset stays busy for a moment after its last unmount.
@@ -104,9 +106,18 @@ impl Datasets {
             if !upper.is_symlink() {
                 symlink(Path::new("../..").join(DIRECTORY).join(&name), upper)?;
             }
-            if exists(&self.full_name(&name)?)? { Ok(()) } else { self.create(&name, Some(image), quota_bytes) }
+            let dataset = self.full_name(&name)?;
+            if !exists(&dataset)? {
+                if self.created_file(&name).exists() {
+                    let remedy = "restore it with `zfs rename` or `zfs receive`, or remove the container";
+                    return Err(io::Error::other(format!("`{dataset}` had the container's files, and does not exist; {remedy}")));
+                }
+                self.create(&name, Some(image), quota_bytes)?;
+            }
+            self.record_creation(&name);
+            Ok(())
         };
-        create().map_err(EngineError::io("create the ZFS dataset", self.dir.join(&name)))?;
+        create().map_err(EngineError::io("prepare the ZFS dataset", self.dir.join(&name)))?;
         self.mounted(&name).map(drop)
     }
 
@@ -129,6 +140,10 @@ impl Datasets {
     /// Mounts all datasets, as after a reboot. Work that runs in a private mount namespace would not see a later mount.
     pub(crate) fn mount_all(&self) {
         for name in self.mount_points() {
+            // An older release may have created it.
+            if name.starts_with(CONTAINER) {
+                self.record_creation(&name);
+            }
             if let Err(error) = self.mounted(&name) {
                 tracing::error!(error = %error.failure(), "a ZFS dataset is not mounted");
             }
@@ -189,6 +204,16 @@ impl Datasets {
         exists(&self.snapshot_of(layer)?)
     }
 
+    fn created_file(&self, name: &str) -> PathBuf {
+        self.dir.join(CREATED).join(name)
+    }
+
+    fn record_creation(&self, name: &str) {
+        if let Err(error) = fs::create_dir_all(self.dir.join(CREATED)).and_then(|()| File::create(self.created_file(name))) {
+            tracing::warn!(name, %error, "could not record a ZFS dataset; the next start tries again");
+        }
+    }
+
     fn entries(&self) -> Vec<String> {
         fs::read_dir(&self.dir).into_iter().flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
@@ -236,7 +261,9 @@ impl Datasets {
     }
 
     fn finish_removal(&self, id: &str) -> io::Result<()> {
-        self.destroy(&format!("{CONTAINER}{id}"))?;
+        let name = format!("{CONTAINER}{id}");
+        self.destroy(&name)?;
+        ignore_missing(fs::remove_file(self.created_file(&name)))?;
         ignore_missing(fs::remove_file(self.dir.join(format!("{REMOVED}{id}"))))
     }
 
@@ -264,10 +291,6 @@ fn layer_name(layer: &Digest) -> String {
 /// The container's directory is named by its id.
 fn container_name(upper: &Path) -> String {
     format!("{CONTAINER}{}", upper.parent().and_then(Path::file_name).unwrap_or_default().display())
-}
-
-fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// The short names of the layers to destroy, clones before their origins.
