@@ -107,3 +107,30 @@ fn the_daemon_exits_when_a_mount_or_an_unmount_replaces_its_data_directory() {
         host.run("grep 'was replaced while rcond ran' rcond.log");
     }
 }
+
+#[test]
+fn the_daemon_exits_when_a_disk_with_only_the_volumes_is_mounted_late() {
+    let Some(host) = Host::start() else { return };
+    for change in ["mount --bind disk", "umount --lazy"] {
+        host.until_exit(&format!("{change} 'var/my data/volumes'"));
+        host.run("grep 'volumes` was replaced while rcond ran' rcond.log");
+    }
+}
+
+#[test]
+fn the_daemon_does_not_start_while_a_lost_disk_is_restored() {
+    let Some(host) = Host::start() else { return };
+    let begin_restore = "cp -a disk/@mount-record 'var/my data'";
+    host.run(&format!("mkdir 'var/my data'; {MOUNT}"));
+    host.volume("create kept");
+    for step in [UNMOUNT, begin_restore] {
+        host.run(step);
+        host.assert_refused("which is not mounted");
+    }
+    let [.., remedy] = ["mount -t tmpfs blank 'var/my data'", begin_restore, "cp -a disk/. 'var/my data'"].map(|step| {
+        host.run(step);
+        host.assert_refused("other or restored files")
+    });
+    host.run(&remedy);
+    assert_eq!(host.volume("ls -q"), "kept");
+}

@@ -4,6 +4,7 @@
 //! possible: a file that is updated has blocks allocated beyond its end ([`preallocate`]), and a file that is replaced as a whole is
 //! swapped with a spare file of the [`Reserve`]. Only where that cannot work is space released to the file system ([`Reserve::retry`]).
 
+pub mod mounts;
 mod replace;
 mod reserve;
 

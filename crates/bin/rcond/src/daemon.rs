@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
-    data_mount::{self, DataMount},
+    data_mount::DataMount,
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
@@ -173,13 +173,15 @@ fn make_directory(path: &Path) -> anyhow::Result<()> {
 
 async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     let mounts = DataMount::all(&config.data_dir)?;
-    mounts.iter().try_for_each(DataMount::check)?;
+    DataMount::check_all(&mounts)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }
-    data_mount::exit_if_replaced(&config.data_dir).context("could not watch the data directory")?;
+    let (existing, created_by_engine): (Vec<&DataMount>, Vec<&DataMount>) = mounts.iter().partition(|mount| mount.exists());
+    existing.into_iter().try_for_each(DataMount::watch)?;
     // As failures, which say how to mend it.
     let engine = Engine::open(engine_options(config)?).await.map_err(|error| error.failure())?;
+    created_by_engine.into_iter().try_for_each(DataMount::watch)?;
     // A disk may be full, and only a running daemon can remove containers to make room.
     for error in mounts.iter().filter_map(|mount| mount.update().err()) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");

@@ -1,30 +1,29 @@
 //! Refuses to start while a file system with the daemon's data is not mounted. The daemon would come up empty, or with old files that the
 //! mount usually hides.
 //!
-//! A record outside that file system names its mount point. The directory has a copy of the record, so data that was moved to another file
-//! system on purpose is recognised. The format is a random ID that changes at each start, a newline and the mount point.
+//! A record outside that file system names its mount point. The directory has a marker file, so data that was moved to another file
+//! system on purpose is recognised. After a refusal only the original marker counts: systemd keeps starting the daemon, which must not open
+//! a backup that is still being restored.
 
+mod record;
 mod watch;
 
 use std::{
     collections::BTreeSet,
-    fs, io,
+    fs,
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
     path::{Path, PathBuf},
 };
 
 use anyhow::Context;
-use rcon_disk::{Replace, ignore_missing};
+use rcon_disk::{ignore_missing, mounts};
 use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
-use crate::mount_table;
-pub use watch::exit_if_replaced;
+use record::{MARKER, Marker, Record};
 
 /// Has a record for each directory on a separate file system, named by the hash of its configured path.
 const RECORDS: &str = "/var/lib/rcond-mounts";
-/// The copy's name. No volume can have it, and `mv *` takes it along.
-const COPY: &str = "@mount-record";
 
 /// A directory with data, its record, and the current mounts.
 pub struct DataMount {
@@ -44,31 +43,56 @@ impl DataMount {
     fn of(directory: &Path, base: &Path) -> anyhow::Result<Self> {
         // This triggers an automount.
         let _ = fs::read_dir(directory);
-        let mount_points = mount_table::parse(&mount_table::read()?).into_iter().map(|(_, point)| point).collect();
+        let mount_points = mounts::read().context("could not list the mounts")?.into_iter().map(|mount| mount.point).collect();
         let directory: PathBuf = directory.components().collect();
         let record = Path::new(RECORDS).join(Digest::of(directory.as_os_str().as_bytes()).short());
         Ok(Self { directory, base: resolve(base), record, mount_points })
     }
 
-    /// Writes nothing, because some file systems cannot be mounted on a directory that has files.
-    pub fn check(&self) -> anyhow::Result<()> {
-        let record = read(&self.record)?;
-        let Some(point) = mount_point_in(&record) else { return Ok(()) };
-        if read(&self.directory.join(COPY))? == record {
+    /// Goes on after a failure, so that each missing file system is recorded.
+    pub fn check_all(mounts: &[Self]) -> anyhow::Result<()> {
+        let outcomes: Vec<anyhow::Result<()>> = mounts.iter().map(Self::check).collect();
+        outcomes.into_iter().collect()
+    }
+
+    /// Writes nothing to the directory, because some file systems cannot be mounted on one that has files.
+    fn check(&self) -> anyhow::Result<()> {
+        let Some(record) = Record::read(&self.record)? else { return Ok(()) };
+        let is_accepted = |found: Marker| found == record.marker || (found.id == record.marker.id && !record.was_missing);
+        if Marker::read(&self.directory)?.is_some_and(is_accepted) {
             return Ok(());
         }
-        let (directory, record) = (self.directory.display(), self.record.display());
+        let (directory, point) = (self.directory.display(), &record.mount_point);
         let (problem, remedy) = if !self.has_separate_file_system(point) {
             ("which is not mounted", "mount it, or import its ZFS pool")
         } else if !resolve(&self.directory).starts_with(point) {
             ("but its path no longer leads there", "restore the symbolic link")
+        } else if record.was_missing {
+            ("which was missing and now has other or restored files", "mount the original")
         } else {
             tracing::warn!(%directory, "the directory was emptied or replaced since the last start");
             return Ok(());
         };
         let message = format!("`{directory}` belongs on a file system at `{}`, {problem}", point.display());
-        let hint = format!("{remedy}; to go on without that data, stop rcond, restore any backup, and run `rm {record}`");
+        let hint = format!(
+            "{remedy}; to use the files that are there now, finish restoring any backup, and then run `rm {}`",
+            self.record.display()
+        );
+        if !record.was_missing
+            && let Err(error) = (Record { was_missing: true, ..record }).write(&self.record)
+        {
+            tracing::warn!(error = format!("{error:#}"), "could not record the refusal; stop rcond before you restore a backup");
+        }
         Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into())
+    }
+
+    pub fn exists(&self) -> bool {
+        self.directory.exists()
+    }
+
+    /// From now on, the process exits if a mount replaces the directory, which must exist.
+    pub fn watch(&self) -> anyhow::Result<()> {
+        watch::exit_if_replaced(&self.directory).with_context(|| format!("could not watch `{}`", self.directory.display()))
     }
 
     /// Brings the record up to date. The caller must hold the data directory's lock.
@@ -76,16 +100,16 @@ impl DataMount {
         let directory = resolve(&self.directory);
         let point = directory.ancestors().find(|path| self.has_separate_file_system(path)).filter(|point| !self.base.starts_with(point));
         // Otherwise an interruption below could cause a false refusal.
-        if mount_point_in(&read(&self.record)?).is_some_and(|old| Some(old) != point) {
-            fs::remove_file(&self.record).with_context(|| format!("could not remove `{}`", self.record.display()))?;
+        match Record::read(&self.record)?.filter(|old| Some(old.mount_point.as_path()) == point) {
+            Some(old) if old.was_missing => Record { was_missing: false, ..old }.write(&self.record)?,
+            None if self.record.exists() => {
+                fs::remove_file(&self.record).with_context(|| format!("could not remove `{}`", self.record.display()))?;
+            }
+            _ => {}
         }
-        let copy = self.directory.join(COPY);
-        let Some(point) = point else { return Ok(ignore_missing(fs::remove_file(copy))?) };
-        let record = format!("{:016x}\n{}", getrandom::u64().map_err(anyhow::Error::msg)?, point.display());
+        let Some(point) = point else { return Ok(ignore_missing(fs::remove_file(self.directory.join(MARKER)))?) };
         fs::create_dir_all(RECORDS).with_context(|| format!("could not create `{RECORDS}`"))?;
-        [&copy, &self.record].into_iter().try_for_each(|path| {
-            Replace::file(path).write(record.as_bytes()).with_context(|| format!("could not write `{}`", path.display()))
-        })
+        Record { mount_point: point.to_owned(), marker: Marker::renew(&self.directory)?, was_missing: false }.write(&self.record)
     }
 
     /// A mount is not enough: a bind mount from a missing disk shows an empty directory of a file system further up.
@@ -98,17 +122,4 @@ impl DataMount {
 /// The canonical path of the nearest ancestor that exists.
 fn resolve(path: &Path) -> PathBuf {
     path.ancestors().find_map(|path| path.canonicalize().ok()).unwrap_or_default()
-}
-
-/// A missing file reads as empty.
-fn read(path: &Path) -> anyhow::Result<String> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-        Err(error) => Err(error).with_context(|| format!("could not read `{}`", path.display())),
-    }
-}
-
-fn mount_point_in(record: &str) -> Option<&Path> {
-    record.split_once('\n').map(|(_, point)| Path::new(point))
 }

@@ -28,7 +28,6 @@ mod locking;
 mod log_escape;
 mod log_limit;
 mod logging;
-mod mount_table;
 mod node;
 mod reference;
 mod remap;

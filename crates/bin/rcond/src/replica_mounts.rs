@@ -4,24 +4,27 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use nix::mount::{MntFlags, umount2};
-
-use crate::mount_table;
+use rcon_disk::mounts::{self, Mount};
 
 /// The images keep their data, and the next daemon mounts them again.
 pub fn unmount_all(data_dir: &Path) -> anyhow::Result<()> {
     let Ok(data_dir) = data_dir.canonicalize() else { return Ok(()) };
-    for point in mount_points(&mount_table::read()?, &data_dir) {
+    for point in mount_points(&mounts::read().context("could not list the mounts")?, &data_dir) {
         umount2(&point, MntFlags::MNT_DETACH).with_context(|| format!("could not unmount `{}`", point.display()))?;
     }
     Ok(())
 }
 
 /// The images and their bind mounts in the data directory, the latest first.
-fn mount_points(table: &str, data_dir: &Path) -> Vec<PathBuf> {
-    let mounts = mount_table::parse(table);
+fn mount_points(table: &[Mount], data_dir: &Path) -> Vec<PathBuf> {
     let replicas = data_dir.join("replicas");
-    let is_image = |device: &str| mounts.iter().any(|(other, point)| *other == device && point.parent() == Some(replicas.as_path()));
-    mounts.iter().filter(|(device, point)| point.starts_with(data_dir) && is_image(device)).map(|(_, point)| point.clone()).collect()
+    let is_image = |device: &str| table.iter().any(|mount| mount.source == device && mount.point.parent() == Some(replicas.as_path()));
+    table
+        .iter()
+        .rev()
+        .filter(|mount| mount.point.starts_with(data_dir) && is_image(&mount.source))
+        .map(|mount| mount.point.clone())
+        .collect()
 }
 
 #[cfg(test)]
@@ -36,6 +39,9 @@ mod tests {
 /dev/loop1 /a\040b/volumes/db/_data btrfs rw 0 0
 /dev/loop1 /mnt btrfs rw 0 0
 /dev/loop2 /a\040b/volumes/own/_data btrfs rw 0 0";
-        assert_eq!(mount_points(table, Path::new("/a b")), ["/a b/volumes/db/_data", "/a b/replicas/01"].map(PathBuf::from));
+        assert_eq!(
+            mount_points(&mounts::parse(table), Path::new("/a b")),
+            ["/a b/volumes/db/_data", "/a b/replicas/01"].map(PathBuf::from)
+        );
     }
 }

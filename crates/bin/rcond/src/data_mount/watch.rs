@@ -1,4 +1,4 @@
-//! Ends the daemon when a mount or an unmount replaces its data directory.
+//! Ends the daemon when a mount or an unmount replaces a directory with its data.
 //!
 //! Its records would describe other files than it sees, so a prune would delete layers that are in use. An orderly end would write there too.
 
@@ -16,16 +16,16 @@ use nix::{
 };
 
 /// Watches in a thread, for the life of the process.
-pub fn exit_if_replaced(data_dir: &Path) -> io::Result<()> {
-    let (mounts, original, path) = (File::open("/proc/self/mounts")?, File::open(data_dir)?, data_dir.to_owned());
+pub(super) fn exit_if_replaced(directory: &Path) -> io::Result<()> {
+    let (mounts, original, path) = (File::open("/proc/self/mounts")?, File::open(directory)?, directory.to_owned());
     let watch = move || {
         while !is_replaced(&path, &original) {
             match poll(&mut [PollFd::new(mounts.as_fd(), PollFlags::POLLPRI)], PollTimeout::NONE) {
                 Ok(_) | Err(Errno::EINTR) => {}
-                Err(error) => return tracing::warn!(%error, "could not watch the mounts of the data directory"),
+                Err(error) => return tracing::warn!(%error, path = %path.display(), "could not watch the mounts of a directory"),
             }
         }
-        tracing::error!("the data directory `{}` was replaced while rcond ran; check its mount, and start rcond again", path.display());
+        tracing::error!("the directory `{}` was replaced while rcond ran; check its mount, and start rcond again", path.display());
         process::exit(1)
     };
     thread::Builder::new().name("rcon-mounts".into()).spawn(watch).map(drop)

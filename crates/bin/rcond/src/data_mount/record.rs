@@ -1,0 +1,75 @@
+//! What the daemon remembers about a directory on a separate file system. It is stored as JSON.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use anyhow::Context;
+use rcon_disk::Replace;
+use serde::{Deserialize, Serialize};
+
+/// No volume can have this name, and `mv *` takes it along.
+pub(super) const MARKER: &str = "@mount-record";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) mount_point: PathBuf,
+    pub(super) marker: Marker,
+    /// Whether a start has been refused since the daemon last ran.
+    pub(super) was_missing: bool,
+}
+
+impl Record {
+    /// A damaged record counts as none, and the daemon replaces it.
+    pub(super) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
+        let parsed = read(path)?.map(|bytes| serde_json::from_slice(&bytes)).transpose();
+        Ok(parsed.inspect_err(|error| tracing::warn!(path = %path.display(), %error, "ignoring a damaged mount record")).unwrap_or(None))
+    }
+
+    pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {
+        write(path, &serde_json::to_vec(self)?)
+    }
+}
+
+/// A file in the directory.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Marker {
+    /// Its content, which is random and changes at each start.
+    pub(super) id: String,
+    /// The birth time, or the ctime on a file system without one. `cp`, `tar` and `rsync` cannot preserve either.
+    created: Duration,
+}
+
+impl Marker {
+    pub(super) fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
+        let path = directory.join(MARKER);
+        read(&path)?.map(|id| Self::of(&path, String::from_utf8_lossy(&id).into_owned())).transpose()
+    }
+
+    pub(super) fn renew(directory: &Path) -> anyhow::Result<Self> {
+        let (path, id) = (directory.join(MARKER), format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?));
+        write(&path, id.as_bytes())?;
+        Self::of(&path, id)
+    }
+
+    fn of(path: &Path, id: String) -> anyhow::Result<Self> {
+        let metadata = fs::metadata(path).with_context(|| format!("could not read `{}`", path.display()))?;
+        let born = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let changed = Duration::from_secs(metadata.ctime().unsigned_abs()) + Duration::from_nanos(metadata.ctime_nsec().unsigned_abs());
+        Ok(Self { id, created: born.unwrap_or(changed) })
+    }
+}
+
+fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some).with_context(|| format!("could not read `{}`", path.display())),
+    }
+}
+
+fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    Replace::file(path).write(bytes).with_context(|| format!("could not write `{}`", path.display()))
+}
