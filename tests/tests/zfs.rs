@@ -271,9 +271,10 @@ fn a_container_whose_dataset_is_missing_is_not_reset_to_its_image() {
     let dataset = host.shell("zfs list -H -o name | grep /container-").unwrap();
     // The rename also removes the mount point.
     let lose_dataset = || {
+        eventually("the container's root is unmounted", || host.shell("! grep /pool/data/containers/ /proc/mounts"));
         host.stop_daemon();
         host.unmount_datasets();
-        host.shell(&format!("zfs rename {dataset} tank/elsewhere")).unwrap();
+        eventually("zfs-fuse has released the dataset", || host.shell(&format!("zfs rename {dataset} tank/elsewhere")));
         host.start_daemon("data");
     };
     lose_dataset();
