@@ -280,9 +280,10 @@ fn a_container_whose_dataset_is_missing_is_not_reset_to_its_image() {
     lose_dataset();
     for line in ["start one", "diff one", "export -o one.tar one", "commit one two", "cp one:/runs runs"] {
         let error = host.shell(&format!("! rconctl {line} 2>&1")).unwrap();
-        assert!(error.contains(&dataset) && error.contains("does not exist"), "{line}: {error}");
+        assert!(error.contains(&dataset) && error.contains("does not exist; restore it with `zfs rename`"), "{line}: {error}");
     }
     host.shell(&format!("zfs rename tank/elsewhere {dataset}")).unwrap();
+    assert_eq!(h1.run(&["diff", "one"]).unwrap(), "A /runs");
     assert_eq!(h1.run(&["start", "--attach", "one"]).unwrap(), "run\nrun");
 
     lose_dataset();

@@ -172,6 +172,11 @@ impl ContainerRoot {
         if self.storage.driver == StorageDriver::Zfs { self.snapshots.datasets.container_dir(&upper) } else { Ok(upper) }
     }
 
+    /// Mounts its ZFS dataset, if it has one. That cannot be done from a private mount namespace.
+    pub(crate) fn mount_dataset(&self) -> Result<(), EngineError> {
+        self.own_dir().map(drop)
+    }
+
     fn with_overlay<T>(&self, work: impl FnOnce(&Overlay<'_>) -> T) -> T {
         let (upper, work_dir, merged) = (self.paths.upper(), self.paths.work(), self.paths.merged());
         work(&Overlay { layers: &self.dirs, upper: &upper, work: &work_dir, merged: &merged, fleeting: self.fleeting })

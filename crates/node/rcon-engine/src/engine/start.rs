@@ -249,6 +249,7 @@ impl Preparation {
         match &remap {
             None => mount_root()?,
             Some(remap) => {
+                own.mount_dataset()?;
                 // Nothing new can be the host's root's where that one has no number.
                 with_private_mounts(mount_root)?;
                 own.mount_for(remap)?;

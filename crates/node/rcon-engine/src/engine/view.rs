@@ -97,6 +97,9 @@ impl Inner {
 
 impl Preparation {
     fn show<T: Send>(self, work: impl FnOnce(&View) -> Result<T, EngineError> + Send) -> Result<T, EngineError> {
+        if !self.is_running {
+            self.own.mount_dataset()?;
+        }
         with_private_mounts(move || {
             let merged = self.own.paths.merged();
             if !self.is_running {

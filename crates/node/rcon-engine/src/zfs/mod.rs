@@ -106,18 +106,14 @@ impl Datasets {
             if !upper.is_symlink() {
                 symlink(Path::new("../..").join(DIRECTORY).join(&name), upper)?;
             }
-            let dataset = self.full_name(&name)?;
-            if !exists(&dataset)? {
-                if self.created_file(&name).exists() {
-                    let remedy = "restore it with `zfs rename` or `zfs receive`, or remove the container";
-                    return Err(io::Error::other(format!("`{dataset}` had the container's files, and does not exist; {remedy}")));
-                }
+            // A new clone would hide that the container's files are lost.
+            if !self.created_file(&name).exists() && !exists(&self.full_name(&name)?)? {
                 self.create(&name, Some(image), quota_bytes)?;
             }
             self.record_creation(&name);
             Ok(())
         };
-        create().map_err(EngineError::io("prepare the ZFS dataset", self.dir.join(&name)))?;
+        create().map_err(EngineError::io("create the ZFS dataset", self.dir.join(&name)))?;
         self.mounted(&name).map(drop)
     }
 
@@ -256,7 +252,13 @@ impl Datasets {
             // It is no error if another thread was faster.
             zfs(&["mount", &dataset]).map(drop).or_else(|error| if is_mounted() { Ok(()) } else { Err(error) })
         };
-        mount().map_err(EngineError::io("mount the ZFS dataset", &path))?;
+        let with_remedy = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound if name.starts_with(CONTAINER) => {
+                io::Error::new(error.kind(), format!("{error}; restore it with `zfs rename` or `zfs receive`, or remove the container"))
+            }
+            _ => error,
+        };
+        mount().map_err(with_remedy).map_err(EngineError::io("mount the ZFS dataset", &path))?;
         Ok(path)
     }
 
