@@ -102,9 +102,10 @@ fn a_missing_disk_with_only_the_volumes_is_refused() {
 #[test]
 fn the_daemon_exits_when_a_mount_or_an_unmount_replaces_its_data_directory() {
     let Some(host) = Host::start() else { return };
-    for change in [MOUNT, UNMOUNT] {
+    for (change, reason) in [(MOUNT, "other or restored files"), (UNMOUNT, "which is not mounted")] {
         host.until_exit(change);
         host.run("grep 'was replaced while rcond ran' rcond.log");
+        host.run(&host.assert_refused(reason));
     }
 }
 
@@ -132,5 +133,17 @@ fn the_daemon_does_not_start_while_a_lost_disk_is_restored() {
         host.assert_refused("other or restored files")
     });
     host.run(&remedy);
+    assert_eq!(host.volume("ls -q"), "kept");
+}
+
+#[test]
+fn a_missing_disk_is_refused_even_if_its_record_is_damaged() {
+    let Some(host) = Host::start() else { return };
+    host.run(&format!("mkdir 'var/my data'; {MOUNT}"));
+    host.volume("create kept");
+    host.run(UNMOUNT);
+    host.run(&host.assert_refused("which is not mounted").replacen("rm ", "truncate -s 9 ", 1));
+    host.assert_refused("seems not to be mounted");
+    host.run(MOUNT);
     assert_eq!(host.volume("ls -q"), "kept");
 }

@@ -178,10 +178,10 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
         make_directory(directory)?;
     }
     let (existing, created_by_engine): (Vec<&DataMount>, Vec<&DataMount>) = mounts.iter().partition(|mount| mount.exists());
-    existing.into_iter().try_for_each(DataMount::watch)?;
+    existing.into_iter().try_for_each(|mount| mount.watch(&mounts))?;
     // As failures, which say how to mend it.
     let engine = Engine::open(engine_options(config)?).await.map_err(|error| error.failure())?;
-    created_by_engine.into_iter().try_for_each(DataMount::watch)?;
+    created_by_engine.into_iter().try_for_each(|mount| mount.watch(&mounts))?;
     // A disk may be full, and only a running daemon can remove containers to make room.
     for error in mounts.iter().filter_map(|mount| mount.update().err()) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");

@@ -57,7 +57,7 @@ impl DataMount {
 
     /// Writes nothing to the directory, because some file systems cannot be mounted on one that has files.
     fn check(&self) -> anyhow::Result<()> {
-        let Some(record) = Record::read(&self.record)? else { return Ok(()) };
+        let Some(record) = Record::read(&self.record)? else { return self.check_without_record() };
         let is_accepted = |found: Marker| found == record.marker || (found.id == record.marker.id && !record.was_missing);
         if Marker::read(&self.directory)?.is_some_and(is_accepted) {
             return Ok(());
@@ -68,22 +68,29 @@ impl DataMount {
         } else if !resolve(&self.directory).starts_with(point) {
             ("but its path no longer leads there", "restore the symbolic link")
         } else if record.was_missing {
-            ("which was missing and now has other or restored files", "mount the original")
+            ("which now has other or restored files", "mount the original")
         } else {
             tracing::warn!(%directory, "the directory was emptied or replaced since the last start");
             return Ok(());
         };
         let message = format!("`{directory}` belongs on a file system at `{}`, {problem}", point.display());
-        let hint = format!(
-            "{remedy}; to use the files that are there now, finish restoring any backup, and then run `rm {}`",
-            self.record.display()
-        );
-        if !record.was_missing
-            && let Err(error) = (Record { was_missing: true, ..record }).write(&self.record)
-        {
-            tracing::warn!(error = format!("{error:#}"), "could not record the refusal; stop rcond before you restore a backup");
+        Record::mark_missing(&self.record);
+        Err(self.refusal(message, remedy))
+    }
+
+    /// Even a damaged record shows that the directory had a marker.
+    fn check_without_record(&self) -> anyhow::Result<()> {
+        if self.record.exists() && Marker::read(&self.directory)?.is_none() {
+            let message = format!("`{}` belongs on a separate file system, which seems not to be mounted", self.directory.display());
+            return Err(self.refusal(message, "mount it"));
         }
-        Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into())
+        Ok(())
+    }
+
+    fn refusal(&self, message: String, remedy: &str) -> anyhow::Error {
+        let record = self.record.display();
+        let hint = format!("{remedy}; if that file system is lost or replaced, finish restoring any backup, and then run `rm {record}`");
+        Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into()
     }
 
     pub fn exists(&self) -> bool {
@@ -91,8 +98,11 @@ impl DataMount {
     }
 
     /// From now on, the process exits if a mount replaces the directory, which must exist.
-    pub fn watch(&self) -> anyhow::Result<()> {
-        watch::exit_if_replaced(&self.directory).with_context(|| format!("could not watch `{}`", self.directory.display()))
+    pub fn watch(&self, all: &[Self]) -> anyhow::Result<()> {
+        // One mount can replace both directories, and either watcher may be first.
+        let records: Vec<PathBuf> = all.iter().map(|mount| mount.record.clone()).collect();
+        watch::exit_if_replaced(&self.directory, move || records.iter().for_each(|record| Record::mark_missing(record)))
+            .with_context(|| format!("could not watch `{}`", self.directory.display()))
     }
 
     /// Brings the record up to date. The caller must hold the data directory's lock.

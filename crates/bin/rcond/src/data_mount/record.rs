@@ -18,15 +18,25 @@ pub(super) const MARKER: &str = "@mount-record";
 pub(super) struct Record {
     pub(super) mount_point: PathBuf,
     pub(super) marker: Marker,
-    /// Whether a start has been refused since the daemon last ran.
+    /// Whether the file system has been found missing or replaced since the last successful start.
     pub(super) was_missing: bool,
 }
 
 impl Record {
-    /// A damaged record counts as none, and the daemon replaces it.
+    /// A damaged record reads as none.
     pub(super) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
         let parsed = read(path)?.map(|bytes| serde_json::from_slice(&bytes)).transpose();
-        Ok(parsed.inspect_err(|error| tracing::warn!(path = %path.display(), %error, "ignoring a damaged mount record")).unwrap_or(None))
+        Ok(parsed.inspect_err(|error| tracing::warn!(path = %path.display(), %error, "a mount record is damaged")).unwrap_or(None))
+    }
+
+    pub(super) fn mark_missing(path: &Path) {
+        let marked = Self::read(path).and_then(|record| match record {
+            Some(record) if !record.was_missing => Self { was_missing: true, ..record }.write(path),
+            _ => Ok(()),
+        });
+        if let Err(error) = marked {
+            tracing::warn!(error = format!("{error:#}"), "could not record the missing disk; stop rcond before you restore a backup");
+        }
     }
 
     pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {

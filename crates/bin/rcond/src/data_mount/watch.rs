@@ -7,7 +7,9 @@ use std::{
     io,
     os::{fd::AsFd, unix::fs::MetadataExt},
     path::Path,
-    process, thread,
+    process,
+    sync::Mutex,
+    thread,
 };
 
 use nix::{
@@ -15,8 +17,11 @@ use nix::{
     poll::{PollFd, PollFlags, PollTimeout, poll},
 };
 
+/// Keeps one watcher from exiting while another writes.
+static EXITING: Mutex<()> = Mutex::new(());
+
 /// Watches in a thread, for the life of the process.
-pub(super) fn exit_if_replaced(directory: &Path) -> io::Result<()> {
+pub(super) fn exit_if_replaced(directory: &Path, before_exit: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let (mounts, original, path) = (File::open("/proc/self/mounts")?, File::open(directory)?, directory.to_owned());
     let watch = move || {
         while !is_replaced(&path, &original) {
@@ -25,7 +30,9 @@ pub(super) fn exit_if_replaced(directory: &Path) -> io::Result<()> {
                 Err(error) => return tracing::warn!(%error, path = %path.display(), "could not watch the mounts of a directory"),
             }
         }
+        let _exiting = EXITING.lock();
         tracing::error!("the directory `{}` was replaced while rcond ran; check its mount, and start rcond again", path.display());
+        before_exit();
         process::exit(1)
     };
     thread::Builder::new().name("rcon-mounts".into()).spawn(watch).map(drop)
