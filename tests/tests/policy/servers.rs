@@ -44,19 +44,24 @@ impl Arrivals {
 pub struct Servers {
     arrivals: Arrivals,
     outside: Mutex<Vec<JoinSet<()>>>,
-    stop: mpsc::SyncSender<()>,
-    watcher: Option<thread::JoinHandle<()>>,
+    watcher: Option<(mpsc::SyncSender<()>, thread::JoinHandle<()>)>,
     runtime: Runtime,
 }
 
 impl Servers {
-    /// Serves in all present and future containers of the hosts that are not virtual machines.
-    pub fn start(lab: &Lab) -> Self {
+    /// Serves only where [`Self::add`] says.
+    pub fn without_containers() -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let (arrivals, (stop, stopped)) = (Arrivals::default(), mpsc::sync_channel(1));
-        let (lab, handle, shared) = (lab.clone(), runtime.handle().clone(), arrivals.clone());
-        let watcher = thread::spawn(move || follow_containers(&lab, &handle, &shared, &stopped));
-        Self { arrivals, outside: Mutex::default(), stop, watcher: Some(watcher), runtime }
+        Self { arrivals: Arrivals::default(), outside: Mutex::default(), watcher: None, runtime }
+    }
+
+    /// Serves in all present and future containers. No host may be a virtual machine: its tasks would get no servers, and a new one
+    /// would wait for the ports of its service's other tasks.
+    pub fn start(lab: &Lab) -> Self {
+        let (mut servers, (stop, stopped)) = (Self::without_containers(), mpsc::sync_channel(1));
+        let (lab, handle, shared) = (lab.clone(), servers.runtime.handle().clone(), servers.arrivals.clone());
+        servers.watcher = Some((stop, thread::spawn(move || follow_containers(&lab, &handle, &shared, &stopped))));
+        servers
     }
 
     /// Also serves on these addresses of a host or of the fabric.
@@ -73,9 +78,9 @@ impl Servers {
 
 impl Drop for Servers {
     fn drop(&mut self) {
-        let _ = self.stop.try_send(());
-        let ended = self.watcher.take().is_some_and(|watcher| watcher.join().is_ok());
-        assert!(ended || thread::panicking(), "the thread that starts the servers has panicked");
+        let Some((stop, watcher)) = self.watcher.take() else { return };
+        let _ = stop.try_send(());
+        assert!(watcher.join().is_ok() || thread::panicking(), "the thread that starts the servers has panicked");
     }
 }
 
@@ -87,8 +92,7 @@ fn follow_containers(lab: &Lab, runtime: &Handle, arrivals: &Arrivals, stopped: 
         let is_up = |init: &Option<i32>| init.is_some_and(|pid| Path::new(&format!("/proc/{pid}/root")).exists());
         if hosts.is_empty() || !hosts.iter().all(is_up) {
             let all = lab.status().into_iter().flat_map(|status| status.hosts);
-            // A virtual machine has a process, but no namespace.
-            hosts = all.filter(|host| host.pid.is_some() == host.netns.is_some()).map(|host| host.pid).collect();
+            hosts = all.map(|host| host.pid).collect();
         }
         let present: BTreeSet<(PathBuf, u64)> = hosts.iter().flatten().flat_map(|init| namespaces(*init)).collect();
         served.retain(|key, _| present.contains(key));

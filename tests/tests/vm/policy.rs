@@ -13,7 +13,7 @@ fn lists_hold_between_kernel_and_userspace_wireguard_and_leave_the_hosts_bridges
     let Some(_turn) = turn() else { return };
     let machine = HostOptions { machine: Machine::Virtual(VirtualMachine::default()), ..HostOptions::default() };
     let cluster = Cluster::one_manager_with(vec![HostOptions::default(), machine]);
-    let (h1, servers) = (cluster.rconctl("h1"), Servers::start(&cluster.lab));
+    let (h1, servers) = (cluster.rconctl("h1"), Servers::without_containers());
     servers.add(&cluster.lab.status().unwrap().fabric.netns, "outside", &[OUTSIDE_IPV4.into(), GATEWAY_IPV4.into()]);
     h1.line("network create -d overlay --ipv6 -o encrypted sealed").unwrap();
     let hosts = ["h1", "h2"];
@@ -29,6 +29,13 @@ fn lists_hold_between_kernel_and_userspace_wireguard_and_leave_the_hosts_bridges
             Ok(id)
         })
     };
+    // The lists also apply to a task that replaces a failed one.
+    let killed = container("h2", "db");
+    cluster.rconctl("h2").run(&["kill", &killed]).unwrap();
+    eventually_within(PATIENCE, "db is replaced on h2", || {
+        anyhow::ensure!(!container("h2", "db").contains(&killed));
+        Ok(())
+    });
     let mut targets = vec!["db".to_owned()];
     for host in hosts {
         let inspected = cluster.rconctl(host).object(&["inspect", &container(host, "db")]).unwrap();
