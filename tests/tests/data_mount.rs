@@ -144,6 +144,8 @@ fn a_missing_disk_is_refused_even_if_its_record_is_damaged() {
     host.run(UNMOUNT);
     host.run(&host.assert_refused("which is not mounted").replacen("rm ", "truncate -s 9 ", 1));
     host.assert_refused("seems not to be mounted");
+    host.run("cp -a disk/@mount-record 'var/my data'");
+    host.assert_refused("seems not to be mounted");
     host.run(MOUNT);
     assert_eq!(host.volume("ls -q"), "kept");
 }

@@ -78,9 +78,11 @@ impl DataMount {
         Err(self.refusal(message, remedy))
     }
 
-    /// Even a damaged record shows that the directory had a marker.
+    /// Even a damaged record shows that the directory had a marker. One that is newer than the record comes from a restore.
     fn check_without_record(&self) -> anyhow::Result<()> {
-        if self.record.exists() && Marker::read(&self.directory)?.is_none() {
+        if let Ok(written) = fs::metadata(&self.record).and_then(|record| record.modified())
+            && Marker::read(&self.directory)?.is_none_or(|marker| marker.is_newer_than(written))
+        {
             let message = format!("`{}` belongs on a separate file system, which seems not to be mounted", self.directory.display());
             return Err(self.refusal(message, "mount it"));
         }

@@ -4,7 +4,7 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::Context;
@@ -63,6 +63,10 @@ impl Marker {
         let (path, id) = (directory.join(MARKER), format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?));
         write(&path, id.as_bytes())?;
         Self::of(&path, id)
+    }
+
+    pub(super) fn is_newer_than(&self, time: SystemTime) -> bool {
+        self.created > time.duration_since(UNIX_EPOCH).unwrap_or_default()
     }
 
     fn of(path: &Path, id: String) -> anyhow::Result<Self> {
