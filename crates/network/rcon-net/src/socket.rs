@@ -53,7 +53,6 @@ pub(crate) type Found = (u16, Vec<u8>);
 pub(crate) struct Netlink {
     descriptor: OwnedFd,
     sequence: u32,
-    protocol: SockProtocol,
 }
 
 impl Netlink {
@@ -87,7 +86,7 @@ impl Netlink {
         setsockopt(&descriptor, sockopt::ReceiveTimeout, &TimeVal::seconds(ANSWER_TIMEOUT_S))?;
         setsockopt(&descriptor, sockopt::RcvBuf, &RECEIVE_QUEUE_BYTES)?;
         bind(descriptor.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
-        Ok(Self { descriptor, sequence: 0, protocol })
+        Ok(Self { descriptor, sequence: 0 })
     }
 
     /// To wait for messages on a monitor.
@@ -224,13 +223,7 @@ impl Netlink {
                 }
                 torn |= i32::from(received.flags) & libc::NLM_F_DUMP_INTR != 0;
                 match i32::from(received.kind) {
-                    // This is how a kernel without the module of a protocol answers.
-                    libc::NLMSG_DONE
-                        if self.protocol == SockProtocol::NetlinkSockDiag && received.body.starts_with(&(-libc::ENOENT).to_ne_bytes()) =>
-                    {
-                        return Err(io::Error::from_raw_os_error(libc::ENOENT));
-                    }
-                    libc::NLMSG_DONE => return Ok((!torn).then_some(found)),
+                    libc::NLMSG_DONE => return received.check().map(|()| (!torn).then_some(found)),
                     libc::NLMSG_ERROR => received.check()?,
                     _ => found.push((received.kind, received.body)),
                 }
@@ -248,9 +241,9 @@ struct Received {
 }
 
 impl Received {
-    /// The error in it, where it is one.
+    /// The error in it, where it is one. A dump that fails after its start has its error in `NLMSG_DONE`.
     fn check(&self) -> io::Result<()> {
-        if i32::from(self.kind) != libc::NLMSG_ERROR {
+        if !matches!(i32::from(self.kind), libc::NLMSG_ERROR | libc::NLMSG_DONE) {
             return Ok(());
         }
         let code = self.body.first_chunk::<4>().map_or(-libc::EBADMSG, |bytes| i32::from_ne_bytes(*bytes));
@@ -269,4 +262,18 @@ fn parse(mut bytes: &[u8]) -> Vec<Received> {
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
     }
     messages
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_dump_is_an_error_and_not_an_empty_list() {
+        let mut body = vec![0; 12];
+        body[0] = libc::AF_UNIX as u8;
+        let error = Netlink::route().unwrap().dump(&Message { kind: libc::RTM_GETRULE, flags: 0, body }).unwrap_err();
+        // The second is from a kernel without policy routing.
+        assert!(matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EOPNOTSUPP)), "{error}");
+    }
 }
