@@ -34,8 +34,12 @@ impl Host {
         self.run(&format!("{DAEMON} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
         eventually("the daemon answers", || self.shell("rconctl info || { cat rcond.log >&2; false; }"));
         let output = self.run(line);
-        eventually("the daemon has ended", || self.shell("test ! -e /proc/$(cat rcond.pid)"));
+        self.wait_for_exit();
         output
+    }
+
+    fn wait_for_exit(&self) {
+        eventually("the daemon has ended", || self.shell("test ! -e /proc/$(cat rcond.pid)"));
     }
 
     fn volume(&self, arguments: &str) -> String {
@@ -146,6 +150,57 @@ fn a_missing_disk_is_refused_even_if_its_record_is_damaged() {
     host.assert_refused("seems not to be mounted");
     host.run("cp -a disk/@mount-record 'var/my data'");
     host.assert_refused("seems not to be mounted");
+    host.run(MOUNT);
+    assert_eq!(host.volume("ls -q"), "kept");
+}
+
+#[test]
+fn an_unmount_at_any_step_of_the_start_is_noticed() {
+    let Some(host) = Host::start() else { return };
+    host.volume("create hidden");
+    host.run(MOUNT);
+    host.volume("create kept");
+    let paths = "-P \"$PWD/var/my data\" -P /proc/self/mounts $(find /var/lib/rcond-mounts -printf '-P %p ')";
+    for step in 1.. {
+        // strace stops the main thread after it has opened one of the paths.
+        let tracer = format!("strace -D -o trace{step} {paths} -e trace=openat -e inject=openat:signal=STOP:when={step}");
+        host.run(&format!("{tracer} {DAEMON} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
+        let state = format!("grep -o 'stopped by' trace{step} || timeout 1 rconctl volume ls -q");
+        if eventually("the daemon is stopped, or answers", || host.shell(&state)) == "kept" {
+            assert!(step > 5, "the daemon was stopped only {} times", step - 1);
+            break;
+        }
+        host.run(&format!("{UNMOUNT}; kill -CONT $(cat rcond.pid)"));
+        host.wait_for_exit();
+        host.run("test ! 'var/my data/@mount-record' -nt disk/volumes/kept");
+        host.assert_refused("my data`, which is not mounted");
+        host.run(MOUNT);
+        assert_eq!(host.volume("ls -q"), "kept");
+    }
+}
+
+#[test]
+fn a_swapped_disk_is_recorded_without_a_sync() {
+    let Some(host) = Host::start() else { return };
+    host.run(&format!("mkdir 'var/my data'; {MOUNT}"));
+    host.until_exit(
+        "strace -f -y -e trace=fsync,fdatasync -e inject=fsync,fdatasync:error=EIO -p $(cat rcond.pid) > trace 2>&1 < /dev/null &
+        timeout 30 sh -c 'until grep -qs attached trace; do sleep 0.05; done'
+        mount -t tmpfs blank 'var/my data'",
+    );
+    host.assert_refused("other or restored files");
+    host.run("! grep rcond-mounts trace");
+}
+
+#[test]
+fn the_original_disk_opens_after_a_start_that_could_not_rewrite_the_record() {
+    let Some(host) = Host::start() else { return };
+    host.run(&format!("mkdir 'var/my data'; {MOUNT}"));
+    host.volume("create kept");
+    host.run("mount --bind -o ro /var/lib/rcond-mounts /var/lib/rcond-mounts");
+    host.volume("ls");
+    host.run(&format!("grep 'could not record' rcond.log; umount /var/lib/rcond-mounts; {UNMOUNT}"));
+    host.assert_refused("which is not mounted");
     host.run(MOUNT);
     assert_eq!(host.volume("ls -q"), "kept");
 }

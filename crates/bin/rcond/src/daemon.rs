@@ -172,16 +172,19 @@ fn make_directory(path: &Path) -> anyhow::Result<()> {
 }
 
 async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
-    let mounts = DataMount::all(&config.data_dir)?;
+    let mut mounts = DataMount::all(&config.data_dir);
+    // Before the check, so that no change after it is missed, and again after each step that can create a directory.
+    DataMount::watch_existing(&mut mounts)?;
     DataMount::check_all(&mounts)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }
-    let (existing, created_by_engine): (Vec<&DataMount>, Vec<&DataMount>) = mounts.iter().partition(|mount| mount.exists());
-    existing.into_iter().try_for_each(|mount| mount.watch(&mounts))?;
+    DataMount::watch_existing(&mut mounts)?;
+    let opened = Engine::open(engine_options(config)?).await;
+    // Also after a failure, which a replaced directory can cause.
+    DataMount::watch_existing(&mut mounts)?;
     // As failures, which say how to mend it.
-    let engine = Engine::open(engine_options(config)?).await.map_err(|error| error.failure())?;
-    created_by_engine.into_iter().try_for_each(|mount| mount.watch(&mounts))?;
+    let engine = opened.map_err(|error| error.failure())?;
     // A disk may be full, and only a running daemon can remove containers to make room.
     for error in mounts.iter().filter_map(|mount| mount.update().err()) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");

@@ -9,44 +9,45 @@ mod record;
 mod watch;
 
 use std::{
-    collections::BTreeSet,
     fs,
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use anyhow::Context;
-use rcon_disk::{ignore_missing, mounts};
+use rcon_disk::{ignore_missing, mounts, sync_directory};
 use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
-use record::{MARKER, Marker, Record};
+use record::{MARKER, Marker, MissingFlag, Record};
+use watch::Watch;
 
 /// Has a record for each directory on a separate file system, named by the hash of its configured path.
 const RECORDS: &str = "/var/lib/rcond-mounts";
 
-/// A directory with data, its record, and the current mounts.
+/// A directory with data, and its record.
 pub struct DataMount {
     directory: PathBuf,
     /// The mounts above this path need no record: they are there whenever the record is checked.
     base: PathBuf,
     record: PathBuf,
-    mount_points: BTreeSet<PathBuf>,
+    missing: MissingFlag,
+    watch: Option<Arc<Watch>>,
 }
 
 impl DataMount {
     /// The directories that people put on a separate disk, in the order in which to check them.
-    pub fn all(data_dir: &Path) -> anyhow::Result<[Self; 2]> {
-        Ok([Self::of(data_dir, Path::new(RECORDS))?, Self::of(&data_dir.join("volumes"), data_dir)?])
+    pub fn all(data_dir: &Path) -> [Self; 2] {
+        [Self::of(data_dir, Path::new(RECORDS)), Self::of(&data_dir.join("volumes"), data_dir)]
     }
 
-    fn of(directory: &Path, base: &Path) -> anyhow::Result<Self> {
+    fn of(directory: &Path, base: &Path) -> Self {
         // This triggers an automount.
         let _ = fs::read_dir(directory);
-        let mount_points = mounts::read().context("could not list the mounts")?.into_iter().map(|mount| mount.point).collect();
         let directory: PathBuf = directory.components().collect();
         let record = Path::new(RECORDS).join(Digest::of(directory.as_os_str().as_bytes()).short());
-        Ok(Self { directory, base: resolve(base), record, mount_points })
+        Self { directory, base: resolve(base), missing: MissingFlag::of(&record), record, watch: None }
     }
 
     /// Goes on after a failure, so that each missing file system is recorded.
@@ -58,23 +59,27 @@ impl DataMount {
     /// Writes nothing to the directory, because some file systems cannot be mounted on one that has files.
     fn check(&self) -> anyhow::Result<()> {
         let Some(record) = Record::read(&self.record)? else { return self.check_without_record() };
-        let is_accepted = |found: Marker| found == record.marker || (found.id == record.marker.id && !record.was_missing);
+        let is_accepted = |found: Marker| {
+            found == record.marker || found.id == record.next_id || (found.id == record.marker.id && !self.missing.is_set())
+        };
         if Marker::read(&self.directory)?.is_some_and(is_accepted) {
             return Ok(());
         }
         let (directory, point) = (self.directory.display(), &record.mount_point);
-        let (problem, remedy) = if !self.has_separate_file_system(point) {
+        let (problem, remedy) = if nearest_separate_mount(point)? != Some(point) {
             ("which is not mounted", "mount it, or import its ZFS pool")
         } else if !resolve(&self.directory).starts_with(point) {
             ("but its path no longer leads there", "restore the symbolic link")
-        } else if record.was_missing {
+        } else if self.missing.is_set() {
             ("which now has other or restored files", "mount the original")
         } else {
             tracing::warn!(%directory, "the directory was emptied or replaced since the last start");
             return Ok(());
         };
         let message = format!("`{directory}` belongs on a file system at `{}`, {problem}", point.display());
-        Record::mark_missing(&self.record);
+        self.missing.set();
+        // The refusal is the more useful error.
+        let _ = sync_directory(Path::new(RECORDS));
         Err(self.refusal(message, remedy))
     }
 
@@ -95,40 +100,51 @@ impl DataMount {
         Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into()
     }
 
-    pub fn exists(&self) -> bool {
-        self.directory.exists()
-    }
-
-    /// From now on, the process exits if a mount replaces the directory, which must exist.
-    pub fn watch(&self, all: &[Self]) -> anyhow::Result<()> {
+    /// From now on, the process exits if a mount replaces one of the directories that exist. It exits at once if that has happened.
+    pub fn watch_existing(mounts: &mut [Self]) -> anyhow::Result<()> {
+        mounts.iter().flat_map(|mount| &mount.watch).for_each(|watch| watch.exit_if_replaced_else(|| ()));
         // One mount can replace both directories, and either watcher may be first.
-        let records: Vec<PathBuf> = all.iter().map(|mount| mount.record.clone()).collect();
-        watch::exit_if_replaced(&self.directory, move || records.iter().for_each(|record| Record::mark_missing(record)))
-            .with_context(|| format!("could not watch `{}`", self.directory.display()))
+        let flags: Vec<MissingFlag> = mounts.iter().map(|mount| mount.missing.clone()).collect();
+        for mount in mounts.iter_mut().filter(|mount| mount.watch.is_none() && mount.directory.exists()) {
+            let watch = Watch::start(&mount.directory, flags.clone());
+            mount.watch = Some(watch.with_context(|| format!("could not watch `{}`", mount.directory.display()))?);
+        }
+        Ok(())
     }
 
     /// Brings the record up to date. The caller must hold the data directory's lock.
     pub fn update(&self) -> anyhow::Result<()> {
+        let watch = self.watch.as_ref().with_context(|| format!("`{}` does not exist", self.directory.display()))?;
         let directory = resolve(&self.directory);
-        let point = directory.ancestors().find(|path| self.has_separate_file_system(path)).filter(|point| !self.base.starts_with(point));
-        // Otherwise an interruption below could cause a false refusal.
-        match Record::read(&self.record)?.filter(|old| Some(old.mount_point.as_path()) == point) {
-            Some(old) if old.was_missing => Record { was_missing: false, ..old }.write(&self.record)?,
-            None if self.record.exists() => {
-                fs::remove_file(&self.record).with_context(|| format!("could not remove `{}`", self.record.display()))?;
-            }
-            _ => {}
-        }
-        let Some(point) = point else { return Ok(ignore_missing(fs::remove_file(self.directory.join(MARKER)))?) };
+        let point = nearest_separate_mount(&directory)?.filter(|point| !self.base.starts_with(point));
+        // After this check, `point` is known to belong to the watched directory.
+        watch.exit_if_replaced_else(|| self.missing.clear())?;
+        let original = watch.original_path();
+        let Some(point) = point else {
+            record::remove(&self.record)?;
+            // A record without its marker would cause a false refusal after a power failure.
+            ignore_missing(sync_directory(Path::new(RECORDS))).with_context(|| format!("could not sync `{RECORDS}`"))?;
+            return record::remove(&original.join(MARKER));
+        };
         fs::create_dir_all(RECORDS).with_context(|| format!("could not create `{RECORDS}`"))?;
-        Record { mount_point: point.to_owned(), marker: Marker::renew(&self.directory)?, was_missing: false }.write(&self.record)
+        let id = match Record::read(&self.record)? {
+            Some(old) => old.next_id,
+            // A damaged record would refuse the new marker.
+            None => record::remove(&self.record).and_then(|()| Marker::random_id())?,
+        };
+        let marker = Marker::create(&original, id).with_context(|| format!("could not mark `{}`", self.directory.display()))?;
+        Record { mount_point: point.to_owned(), marker, next_id: Marker::random_id()? }.write(&self.record)
     }
+}
 
-    /// A mount is not enough: a bind mount from a missing disk shows an empty directory of a file system further up.
-    fn has_separate_file_system(&self, path: &Path) -> bool {
-        let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
-        self.mount_points.contains(path) && device(path).is_some_and(|own| path.ancestors().skip(1).all(|above| device(above) != Some(own)))
-    }
+/// The mount point of a separate file system at or above `path`.
+///
+/// A mount is not enough: a bind mount from a missing disk shows an empty directory of a file system further up.
+fn nearest_separate_mount(path: &Path) -> anyhow::Result<Option<&Path>> {
+    let mounts = mounts::read().context("could not list the mounts")?;
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    let is_separate = |path: &Path| device(path).is_some_and(|own| path.ancestors().skip(1).all(|above| device(above) != Some(own)));
+    Ok(path.ancestors().find(|path| mounts.iter().any(|mount| mount.point == *path) && is_separate(path)))
 }
 
 /// The canonical path of the nearest ancestor that exists.

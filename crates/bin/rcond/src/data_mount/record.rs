@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
-use rcon_disk::Replace;
+use rcon_disk::{Replace, ignore_missing};
 use serde::{Deserialize, Serialize};
 
 /// No volume can have this name, and `mv *` takes it along.
@@ -18,8 +18,8 @@ pub(super) const MARKER: &str = "@mount-record";
 pub(super) struct Record {
     pub(super) mount_point: PathBuf,
     pub(super) marker: Marker,
-    /// Whether the file system has been found missing or replaced since the last successful start.
-    pub(super) was_missing: bool,
+    /// The id of the next marker, which is in the directory if a start was interrupted before it rewrote the record.
+    pub(super) next_id: String,
 }
 
 impl Record {
@@ -29,18 +29,40 @@ impl Record {
         Ok(parsed.inspect_err(|error| tracing::warn!(path = %path.display(), %error, "a mount record is damaged")).unwrap_or(None))
     }
 
-    pub(super) fn mark_missing(path: &Path) {
-        let marked = Self::read(path).and_then(|record| match record {
-            Some(record) if !record.was_missing => Self { was_missing: true, ..record }.write(path),
-            _ => Ok(()),
-        });
-        if let Err(error) = marked {
-            tracing::warn!(error = format!("{error:#}"), "could not record the missing disk; stop rcond before you restore a backup");
+    pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {
+        write(path, &serde_json::to_vec(self)?)
+    }
+}
+
+/// Set if the file system has been found missing or replaced since the last successful start.
+///
+/// It is a hard link to the record, so setting it is one system call, which writes no data.
+#[derive(Clone)]
+pub(super) struct MissingFlag {
+    record: PathBuf,
+    link: PathBuf,
+}
+
+impl MissingFlag {
+    pub(super) fn of(record: &Path) -> Self {
+        Self { record: record.to_owned(), link: record.with_extension("missing") }
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.link.exists()
+    }
+
+    /// Does nothing if there is no record.
+    pub(super) fn set(&self) {
+        if let Err(error) = ignore_missing(fs::hard_link(&self.record, &self.link))
+            && error.kind() != io::ErrorKind::AlreadyExists
+        {
+            tracing::warn!(%error, "could not record the missing disk; stop rcond before you restore a backup");
         }
     }
 
-    pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {
-        write(path, &serde_json::to_vec(self)?)
+    pub(super) fn clear(&self) -> anyhow::Result<()> {
+        remove(&self.link)
     }
 }
 
@@ -59,8 +81,12 @@ impl Marker {
         read(&path)?.map(|id| Self::of(&path, String::from_utf8_lossy(&id).into_owned())).transpose()
     }
 
-    pub(super) fn renew(directory: &Path) -> anyhow::Result<Self> {
-        let (path, id) = (directory.join(MARKER), format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?));
+    pub(super) fn random_id() -> anyhow::Result<String> {
+        Ok(format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?))
+    }
+
+    pub(super) fn create(directory: &Path, id: String) -> anyhow::Result<Self> {
+        let path = directory.join(MARKER);
         write(&path, id.as_bytes())?;
         Self::of(&path, id)
     }
@@ -75,6 +101,11 @@ impl Marker {
         let changed = Duration::from_secs(metadata.ctime().unsigned_abs()) + Duration::from_nanos(metadata.ctime_nsec().unsigned_abs());
         Ok(Self { id, created: born.unwrap_or(changed) })
     }
+}
+
+/// Looks first, because a read-only file system refuses to remove even a file that does not exist.
+pub(super) fn remove(path: &Path) -> anyhow::Result<()> {
+    if path.exists() { fs::remove_file(path).with_context(|| format!("could not remove `{}`", path.display())) } else { Ok(()) }
 }
 
 fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
