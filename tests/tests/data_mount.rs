@@ -125,7 +125,7 @@ fn the_daemon_exits_when_a_disk_with_only_the_volumes_is_mounted_late() {
 #[test]
 fn the_daemon_does_not_start_while_a_lost_disk_is_restored() {
     let Some(host) = Host::start() else { return };
-    let begin_restore = "cp -a disk/@mount-record 'var/my data'";
+    let begin_restore = "cp -a disk/@mount-record* 'var/my data'";
     host.run(&format!("mkdir 'var/my data'; {MOUNT}"));
     host.volume("create kept");
     for step in [UNMOUNT, begin_restore] {
@@ -148,7 +148,7 @@ fn a_missing_disk_is_refused_even_if_its_record_is_damaged() {
     host.run(UNMOUNT);
     host.run(&host.assert_refused("which is not mounted").replacen("rm ", "truncate -s 9 ", 1));
     host.assert_refused("seems not to be mounted");
-    host.run("cp -a disk/@mount-record 'var/my data'");
+    host.run("cp -a disk/@mount-record* 'var/my data'");
     host.assert_refused("seems not to be mounted");
     host.run(MOUNT);
     assert_eq!(host.volume("ls -q"), "kept");
@@ -172,7 +172,7 @@ fn an_unmount_at_any_step_of_the_start_is_noticed() {
         }
         host.run(&format!("{UNMOUNT}; kill -CONT $(cat rcond.pid)"));
         host.wait_for_exit();
-        host.run("test ! 'var/my data/@mount-record' -nt disk/volumes/kept");
+        host.run("for marker in 'var/my data'/@mount-record*; do test ! \"$marker\" -nt disk/volumes/kept; done");
         host.assert_refused("my data`, which is not mounted");
         host.run(MOUNT);
         assert_eq!(host.volume("ls -q"), "kept");
@@ -193,14 +193,19 @@ fn a_swapped_disk_is_recorded_without_a_sync() {
 }
 
 #[test]
-fn the_original_disk_opens_after_a_start_that_could_not_rewrite_the_record() {
+fn only_the_original_disk_opens_after_a_start_that_could_not_rewrite_the_record() {
     let Some(host) = Host::start() else { return };
     host.run(&format!("mkdir 'var/my data'; {MOUNT}"));
     host.volume("create kept");
     host.run("mount --bind -o ro /var/lib/rcond-mounts /var/lib/rcond-mounts");
-    host.volume("ls");
-    host.run(&format!("grep 'could not record' rcond.log; umount /var/lib/rcond-mounts; {UNMOUNT}"));
+    for _ in 0..2 {
+        host.volume("ls");
+        host.run("grep 'could not record' rcond.log");
+    }
+    host.run(&format!("umount /var/lib/rcond-mounts; {UNMOUNT}"));
     host.assert_refused("which is not mounted");
-    host.run(MOUNT);
+    host.run("mount -t tmpfs blank 'var/my data'; cp -a disk/@mount-record* 'var/my data'");
+    host.assert_refused("other or restored files");
+    host.run(&format!("{UNMOUNT}; {MOUNT}"));
     assert_eq!(host.volume("ls -q"), "kept");
 }

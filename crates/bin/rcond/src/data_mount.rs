@@ -20,7 +20,7 @@ use rcon_disk::{ignore_missing, mounts, sync_directory};
 use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
-use record::{MARKER, Marker, MissingFlag, Record};
+use record::{Marker, MissingFlag, Record};
 use watch::Watch;
 
 /// Has a record for each directory on a separate file system, named by the hash of its configured path.
@@ -59,10 +59,10 @@ impl DataMount {
     /// Writes nothing to the directory, because some file systems cannot be mounted on one that has files.
     fn check(&self) -> anyhow::Result<()> {
         let Some(record) = Record::read(&self.record)? else { return self.check_without_record() };
-        let is_accepted = |found: Marker| {
-            found == record.marker || found.id == record.next_id || (found.id == record.marker.id && !self.missing.is_set())
-        };
-        if Marker::read(&self.directory)?.is_some_and(is_accepted) {
+        let markers = Marker::read_all(&self.directory)?;
+        let is_original = markers.contains(&record.marker);
+        let is_moved = !self.missing.is_set() && markers.iter().any(|found| found.id == record.marker.id);
+        if is_original || is_moved {
             return Ok(());
         }
         let (directory, point) = (self.directory.display(), &record.mount_point);
@@ -86,7 +86,7 @@ impl DataMount {
     /// Even a damaged record shows that the directory had a marker. One that is newer than the record comes from a restore.
     fn check_without_record(&self) -> anyhow::Result<()> {
         if let Ok(written) = fs::metadata(&self.record).and_then(|record| record.modified())
-            && Marker::read(&self.directory)?.is_none_or(|marker| marker.is_newer_than(written))
+            && Marker::read_all(&self.directory)?.iter().all(|marker| marker.is_newer_than(written))
         {
             let message = format!("`{}` belongs on a separate file system, which seems not to be mounted", self.directory.display());
             return Err(self.refusal(message, "mount it"));
@@ -124,16 +124,17 @@ impl DataMount {
             record::remove(&self.record)?;
             // A record without its marker would cause a false refusal after a power failure.
             ignore_missing(sync_directory(Path::new(RECORDS))).with_context(|| format!("could not sync `{RECORDS}`"))?;
-            return record::remove(&original.join(MARKER));
+            return Marker::remove_all(&original);
         };
         fs::create_dir_all(RECORDS).with_context(|| format!("could not create `{RECORDS}`"))?;
-        let id = match Record::read(&self.record)? {
-            Some(old) => old.next_id,
-            // A damaged record would refuse the new marker.
-            None => record::remove(&self.record).and_then(|()| Marker::random_id())?,
-        };
-        let marker = Marker::create(&original, id).with_context(|| format!("could not mark `{}`", self.directory.display()))?;
-        Record { mount_point: point.to_owned(), marker, next_id: Marker::random_id()? }.write(&self.record)
+        let recorded = Record::read(&self.record)?.map(|old| old.marker);
+        if recorded.is_none() {
+            // A damaged record could refuse the new marker.
+            record::remove(&self.record)?;
+        }
+        let marker = Marker::create(&original, recorded.as_ref());
+        let marker = marker.with_context(|| format!("could not mark `{}`", self.directory.display()))?;
+        Record { mount_point: point.to_owned(), marker }.write(&self.record)
     }
 }
 

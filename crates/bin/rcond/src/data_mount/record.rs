@@ -11,15 +11,14 @@ use anyhow::Context;
 use rcon_disk::{Replace, ignore_missing};
 use serde::{Deserialize, Serialize};
 
-/// No volume can have this name, and `mv *` takes it along.
-pub(super) const MARKER: &str = "@mount-record";
+/// No volume can have these names, and `mv *` takes them along. Starts use them in turn, so the recorded marker stays until the record
+/// names the next one. A rename could not do that, because it changes the ctime.
+const MARKERS: [&str; 2] = ["@mount-record", "@mount-record.2"];
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) mount_point: PathBuf,
     pub(super) marker: Marker,
-    /// The id of the next marker, which is in the directory if a start was interrupted before it rewrote the record.
-    pub(super) next_id: String,
 }
 
 impl Record {
@@ -76,23 +75,30 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    pub(super) fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
-        let path = directory.join(MARKER);
-        read(&path)?.map(|id| Self::of(&path, String::from_utf8_lossy(&id).into_owned())).transpose()
+    pub(super) fn read_all(directory: &Path) -> anyhow::Result<Vec<Self>> {
+        MARKERS.iter().filter_map(|name| Self::read(&directory.join(name)).transpose()).collect()
     }
 
-    pub(super) fn random_id() -> anyhow::Result<String> {
-        Ok(format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?))
-    }
-
-    pub(super) fn create(directory: &Path, id: String) -> anyhow::Result<Self> {
-        let path = directory.join(MARKER);
+    /// Writes a new marker, without replacing the `recorded` one.
+    pub(super) fn create(directory: &Path, recorded: Option<&Self>) -> anyhow::Result<Self> {
+        let [first, second] = MARKERS.map(|name| directory.join(name));
+        let is_first_recorded = Self::read(&first)?.zip(recorded).is_some_and(|(found, recorded)| found.id == recorded.id);
+        let path = if is_first_recorded { second } else { first };
+        let id = format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?);
         write(&path, id.as_bytes())?;
         Self::of(&path, id)
     }
 
+    pub(super) fn remove_all(directory: &Path) -> anyhow::Result<()> {
+        MARKERS.iter().try_for_each(|name| remove(&directory.join(name)))
+    }
+
     pub(super) fn is_newer_than(&self, time: SystemTime) -> bool {
         self.created > time.duration_since(UNIX_EPOCH).unwrap_or_default()
+    }
+
+    fn read(path: &Path) -> anyhow::Result<Option<Self>> {
+        read(path)?.map(|id| Self::of(path, String::from_utf8_lossy(&id).into_owned())).transpose()
     }
 
     fn of(path: &Path, id: String) -> anyhow::Result<Self> {
