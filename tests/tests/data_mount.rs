@@ -6,6 +6,8 @@ use rcon_tests::{Cluster, eventually, machine_can};
 const DAEMON: &str = "rcond --run-dir /run/rcond --data-dir \"$PWD/var/my data\"";
 const MOUNT: &str = "mount --bind disk 'var/my data'";
 const UNMOUNT: &str = "umount --lazy 'var/my data'";
+const NO_RECORD: &str = "rm /var/lib/rcond-mounts/*";
+const RECORD_OF_OLD_DISK: &str = "cp old-records/* /var/lib/rcond-mounts";
 
 /// Has the file systems `var` and `disk`.
 struct Host(Cluster);
@@ -15,6 +17,16 @@ impl Host {
         let host =
             Self(machine_can().then(|| Cluster::hosts_with(vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }]))?);
         host.run("for name in var disk; do mkdir $name; mount -t tmpfs $name $name; done");
+        Some(host)
+    }
+
+    /// `disk` has the volume `kept` but no marker, as after an older release, and is mounted over older data. `records` is a command.
+    fn with_unmarked_disk(records: &str) -> Option<Self> {
+        let host = Self::start()?;
+        host.volume("create hidden");
+        host.run(&format!("cp -r /var/lib/rcond-mounts old-records; {MOUNT}"));
+        host.volume("create kept");
+        host.run(&format!("rm disk/@mount-record*; {records}"));
         Some(host)
     }
 
@@ -52,6 +64,16 @@ impl Host {
         let refusal = self.run(&format!("! timeout 30 {DAEMON}/ 2>&1"));
         assert!(refusal.contains(reason), "{refusal}");
         refusal.split('`').find(|quoted| quoted.starts_with("rm ")).unwrap().to_owned()
+    }
+
+    /// `disk` must have the volume `kept`, and be unmounted.
+    #[track_caller]
+    fn assert_only_the_original_opens(&self) {
+        self.assert_refused("my data`, which is not mounted");
+        self.run("mount -t tmpfs blank 'var/my data'; cp -a disk/. 'var/my data'");
+        self.assert_refused("other or restored files");
+        self.run(&format!("{UNMOUNT}; {MOUNT}"));
+        assert_eq!(self.volume("ls -q"), "kept");
     }
 }
 
@@ -203,9 +225,36 @@ fn only_the_original_disk_opens_after_a_start_that_could_not_rewrite_the_record(
         host.run("grep 'could not record' rcond.log");
     }
     host.run(&format!("umount /var/lib/rcond-mounts; {UNMOUNT}"));
-    host.assert_refused("which is not mounted");
-    host.run("mount -t tmpfs blank 'var/my data'; cp -a disk/@mount-record* 'var/my data'");
-    host.assert_refused("other or restored files");
-    host.run(&format!("{UNMOUNT}; {MOUNT}"));
-    assert_eq!(host.volume("ls -q"), "kept");
+    host.assert_only_the_original_opens();
+}
+
+#[test]
+fn an_unmount_during_the_first_start_on_a_disk_is_detected() {
+    for records in [NO_RECORD, RECORD_OF_OLD_DISK] {
+        let Some(host) = Host::with_unmarked_disk(records) else { return };
+        let tracer = "strace -D -f -o trace -P \"$PWD/var/my data/engine.redb\" -e trace=openat -e inject=openat:signal=STOP:when=1";
+        host.run(&format!("{tracer} {DAEMON} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
+        eventually("the daemon is stopped", || host.shell("grep 'stopped by' trace"));
+        host.run(&format!("{UNMOUNT}; kill -CONT $(cat rcond.pid)"));
+        host.wait_for_exit();
+        host.assert_only_the_original_opens();
+    }
+}
+
+#[test]
+fn a_missing_disk_is_refused_even_if_it_was_too_full_for_a_marker() {
+    for records in [NO_RECORD, RECORD_OF_OLD_DISK] {
+        let Some(host) = Host::with_unmarked_disk(records) else { return };
+        host.run("mount -o remount,size=$(du -sk disk | cut -f1)k disk; ! head -c 10M /dev/zero > disk/filler");
+        host.volume("ls");
+        host.run(&format!("grep 'could not mark' rcond.log; {UNMOUNT}"));
+        host.assert_only_the_original_opens();
+    }
+}
+
+#[test]
+fn a_failed_start_does_not_record_an_empty_mount_point() {
+    let Some(host) = Host::start() else { return };
+    host.run(&format!("mkdir 'var/my data'; {DAEMON} --storage-driver btrfs 2>&1 | grep 'needs a data directory on btrfs'"));
+    assert_eq!(host.run("mkdir -p /var/lib/rcond-mounts; ls /var/lib/rcond-mounts"), "");
 }

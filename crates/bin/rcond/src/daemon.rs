@@ -180,6 +180,10 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
         make_directory(directory)?;
     }
     DataMount::watch_existing(&mut mounts)?;
+    for mount in &mounts {
+        // `update` tries again, and reports a failure.
+        let _ = mount.record_before_use();
+    }
     let opened = Engine::open(engine_options(config)?).await;
     // Also after a failure, which a replaced directory can cause.
     DataMount::watch_existing(&mut mounts)?;

@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::Context;
-use rcon_disk::{ignore_missing, mounts, sync_directory};
+use rcon_disk::{mounts, sync_directory};
 use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
@@ -60,7 +60,7 @@ impl DataMount {
     fn check(&self) -> anyhow::Result<()> {
         let Some(record) = Record::read(&self.record)? else { return self.check_without_record() };
         let markers = Marker::read_all(&self.directory)?;
-        let is_original = markers.contains(&record.marker);
+        let is_original = markers.contains(&record.marker) || Marker::of_directory(&self.directory).is_ok_and(|own| own == record.marker);
         let is_moved = !self.missing.is_set() && markers.iter().any(|found| found.id == record.marker.id);
         if is_original || is_moved {
             return Ok(());
@@ -83,7 +83,7 @@ impl DataMount {
         Err(self.refusal(message, remedy))
     }
 
-    /// Even a damaged record shows that the directory had a marker. One that is newer than the record comes from a restore.
+    /// Even a damaged record shows that there was a separate file system. A marker that is newer than the record comes from a restore.
     fn check_without_record(&self) -> anyhow::Result<()> {
         if let Ok(written) = fs::metadata(&self.record).and_then(|record| record.modified())
             && Marker::read_all(&self.directory)?.iter().all(|marker| marker.is_newer_than(written))
@@ -112,29 +112,48 @@ impl DataMount {
         Ok(())
     }
 
+    /// Records a new mount point before the data is used, so that its absence is detected even if this start never writes a marker.
+    /// Writes nothing to the directory, and needs no lock.
+    pub fn record_before_use(&self) -> anyhow::Result<()> {
+        let Some(watch) = &self.watch else { return Ok(()) };
+        // An empty directory has nothing to lose, and may be waiting for its mount.
+        if fs::read_dir(watch.original_path())?.next().is_some() {
+            self.record_mount_point(watch)?;
+        }
+        Ok(())
+    }
+
     /// Brings the record up to date. The caller must hold the data directory's lock.
     pub fn update(&self) -> anyhow::Result<()> {
         let watch = self.watch.as_ref().with_context(|| format!("`{}` does not exist", self.directory.display()))?;
+        let original = watch.original_path();
+        let Some(record) = self.record_mount_point(watch)? else { return self.forget(&original) };
+        let marker = Marker::create(&original, &record.marker).with_context(|| format!("could not mark `{}`", self.directory.display()))?;
+        Record { marker, ..record }.write(&self.record)
+    }
+
+    /// Returns the record, after replacing one that is absent, damaged or for another mount point. `None` if the directory needs none.
+    fn record_mount_point(&self, watch: &Watch) -> anyhow::Result<Option<Record>> {
         let directory = resolve(&self.directory);
         let point = nearest_separate_mount(&directory)?.filter(|point| !self.base.starts_with(point));
         // After this check, `point` is known to belong to the watched directory.
         watch.exit_if_replaced_else(|| self.missing.clear())?;
-        let original = watch.original_path();
-        let Some(point) = point else {
+        let Some(point) = point else { return Ok(None) };
+        if let Some(record) = Record::read(&self.record)?.filter(|record| record.mount_point == point) {
+            return Ok(Some(record));
+        }
+        let record = Record { mount_point: point.to_owned(), marker: Marker::of_directory(&watch.original_path())? };
+        record.write(&self.record)?;
+        Ok(Some(record))
+    }
+
+    fn forget(&self, original: &Path) -> anyhow::Result<()> {
+        if self.record.exists() {
             record::remove(&self.record)?;
             // A record without its marker would cause a false refusal after a power failure.
-            ignore_missing(sync_directory(Path::new(RECORDS))).with_context(|| format!("could not sync `{RECORDS}`"))?;
-            return Marker::remove_all(&original);
-        };
-        fs::create_dir_all(RECORDS).with_context(|| format!("could not create `{RECORDS}`"))?;
-        let recorded = Record::read(&self.record)?.map(|old| old.marker);
-        if recorded.is_none() {
-            // A damaged record could refuse the new marker.
-            record::remove(&self.record)?;
+            sync_directory(Path::new(RECORDS)).with_context(|| format!("could not sync `{RECORDS}`"))?;
         }
-        let marker = Marker::create(&original, recorded.as_ref());
-        let marker = marker.with_context(|| format!("could not mark `{}`", self.directory.display()))?;
-        Record { mount_point: point.to_owned(), marker }.write(&self.record)
+        Marker::remove_all(original)
     }
 }
 

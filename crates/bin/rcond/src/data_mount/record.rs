@@ -11,8 +11,8 @@ use anyhow::Context;
 use rcon_disk::{Replace, ignore_missing};
 use serde::{Deserialize, Serialize};
 
-/// No volume can have these names, and `mv *` takes them along. Starts use them in turn, so the recorded marker stays until the record
-/// names the next one. A rename could not do that, because it changes the ctime.
+/// No volume can have these names, and `mv *` takes them along. The daemon alternates between them, so the recorded marker stays until
+/// the record names the next one. A rename could not do that, because it changes the ctime.
 const MARKERS: [&str; 2] = ["@mount-record", "@mount-record.2"];
 
 #[derive(Serialize, Deserialize)]
@@ -29,11 +29,13 @@ impl Record {
     }
 
     pub(super) fn write(&self, path: &Path) -> anyhow::Result<()> {
+        let records = path.with_file_name("");
+        fs::create_dir_all(&records).with_context(|| format!("could not create `{}`", records.display()))?;
         write(path, &serde_json::to_vec(self)?)
     }
 }
 
-/// Set if the file system has been found missing or replaced since the last successful start.
+/// Set if the file system has been found missing or replaced since it last passed the check.
 ///
 /// It is a hard link to the record, so setting it is one system call, which writes no data.
 #[derive(Clone)]
@@ -65,24 +67,29 @@ impl MissingFlag {
     }
 }
 
-/// A file in the directory.
+/// A file in the directory, or the directory itself until that file is written.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Marker {
-    /// Its content, which is random and changes at each start.
+    /// The file's content, which is random and changes at each start.
     pub(super) id: String,
     /// The birth time, or the ctime on a file system without one. `cp`, `tar` and `rsync` cannot preserve either.
     created: Duration,
 }
 
 impl Marker {
+    /// No copy of the directory matches this. Without a birth time the original does not either once its entries change, which is safe.
+    pub(super) fn of_directory(directory: &Path) -> anyhow::Result<Self> {
+        Self::of(directory, "directory".to_owned())
+    }
+
     pub(super) fn read_all(directory: &Path) -> anyhow::Result<Vec<Self>> {
         MARKERS.iter().filter_map(|name| Self::read(&directory.join(name)).transpose()).collect()
     }
 
     /// Writes a new marker, without replacing the `recorded` one.
-    pub(super) fn create(directory: &Path, recorded: Option<&Self>) -> anyhow::Result<Self> {
+    pub(super) fn create(directory: &Path, recorded: &Self) -> anyhow::Result<Self> {
         let [first, second] = MARKERS.map(|name| directory.join(name));
-        let is_first_recorded = Self::read(&first)?.zip(recorded).is_some_and(|(found, recorded)| found.id == recorded.id);
+        let is_first_recorded = Self::read(&first)?.is_some_and(|found| found.id == recorded.id);
         let path = if is_first_recorded { second } else { first };
         let id = format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?);
         write(&path, id.as_bytes())?;
