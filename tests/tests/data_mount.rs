@@ -1,7 +1,7 @@
 //! Data on a separate file system that is missing, or that comes or goes while the daemon runs.
 
 use rcon_lab::{Daemon, HostOptions};
-use rcon_tests::{Cluster, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
 const DAEMON: &str = "rcond --run-dir /run/rcond --data-dir \"$PWD/var/my data\"";
 const MOUNT: &str = "mount --bind disk 'var/my data'";
@@ -41,10 +41,14 @@ impl Host {
         self.shell(line).unwrap()
     }
 
-    /// Starts the daemon, runs the line, and waits for the daemon's end.
-    fn until_exit(&self, line: &str) -> String {
+    fn start_daemon(&self) {
         self.run(&format!("{DAEMON} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
         eventually("the daemon answers", || self.shell("rconctl info || { cat rcond.log >&2; false; }"));
+    }
+
+    /// Starts the daemon, runs the line, and waits for the daemon's end.
+    fn until_exit(&self, line: &str) -> String {
+        self.start_daemon();
         let output = self.run(line);
         self.wait_for_exit();
         output
@@ -58,12 +62,17 @@ impl Host {
         self.until_exit(&format!("rconctl volume {arguments}; kill $(cat rcond.pid)"))
     }
 
+    #[track_caller]
+    fn assert_fails(&self, reason: &str) -> String {
+        let error = self.run(&format!("! timeout 30 {DAEMON}/ 2>&1"));
+        assert!(error.contains(reason), "{error}");
+        error
+    }
+
     /// Returns the command that the error offers.
     #[track_caller]
     fn assert_refused(&self, reason: &str) -> String {
-        let refusal = self.run(&format!("! timeout 30 {DAEMON}/ 2>&1"));
-        assert!(refusal.contains(reason), "{refusal}");
-        refusal.split('`').find(|quoted| quoted.starts_with("rm ")).unwrap().to_owned()
+        self.assert_fails(reason).split('`').find(|quoted| quoted.starts_with("rm ")).unwrap().to_owned()
     }
 
     /// `disk` must have the volume `kept`, and be unmounted.
@@ -257,4 +266,24 @@ fn a_failed_start_does_not_record_an_empty_mount_point() {
     let Some(host) = Host::start() else { return };
     host.run(&format!("mkdir 'var/my data'; {DAEMON} --storage-driver btrfs 2>&1 | grep 'needs a data directory on btrfs'"));
     assert_eq!(host.run("mkdir -p /var/lib/rcond-mounts; ls /var/lib/rcond-mounts"), "");
+}
+
+#[test]
+fn a_copy_is_refused_while_containers_write_to_the_original() {
+    for directory in ["'var/my data'", "'var/my data/volumes'"] {
+        let Some(host) = Host::start() else { return };
+        let copy = format!("find disk -mindepth 1 -delete; cp -ax {directory}/. disk; mount --bind disk {directory}");
+        host.start_daemon();
+        host.0.import_image("h1");
+        host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+        host.wait_for_exit();
+        host.run(&copy);
+        host.assert_fails("running containers (1) still write to the original");
+
+        host.run(&format!("umount {directory}"));
+        host.until_exit("rconctl exec db sh -c 'echo latest > /data/file'; rconctl stop -t 0 db; kill $(cat rcond.pid)");
+        host.run(&copy);
+        host.until_exit("rconctl start db; kill $(cat rcond.pid)");
+        assert_eq!(host.until_exit("rconctl exec db cat /data/file; kill $(cat rcond.pid)"), "latest");
+    }
 }

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
-    data_mount::DataMount,
+    data_mount::{DataMount, InUse},
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
@@ -176,6 +176,8 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     // Before the check, so that no change after it is missed, and again after each step that can create a directory.
     DataMount::watch_existing(&mut mounts)?;
     DataMount::check_all(&mounts)?;
+    let in_use = InUse::of(&config.run_dir);
+    in_use.check(&mounts)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }
@@ -190,7 +192,7 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     // As failures, which say how to mend it.
     let engine = opened.map_err(|error| error.failure())?;
     // A disk may be full, and only a running daemon can remove containers to make room.
-    for error in mounts.iter().filter_map(|mount| mount.update().err()) {
+    for error in in_use.update(&mounts).err().into_iter().chain(mounts.iter().filter_map(|mount| mount.update().err())) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");
     }
     Ok(engine)

@@ -5,6 +5,7 @@
 //! system on purpose is recognised. After a refusal only the original marker counts: systemd keeps starting the daemon, which must not open
 //! a backup that is still being restored.
 
+mod in_use;
 mod record;
 mod watch;
 
@@ -20,6 +21,7 @@ use rcon_disk::{mounts, sync_directory};
 use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
+pub use in_use::InUse;
 use record::{Marker, MissingFlag, Record};
 use watch::Watch;
 

@@ -48,6 +48,7 @@ mod request;
 mod restart;
 mod root;
 mod rootfs;
+mod running;
 mod set_aside;
 mod shared_memory;
 mod shim;
@@ -94,6 +95,7 @@ pub use request::{
 };
 pub use restart::{RestartPolicy, Restarts};
 pub use root::{Storage, StorageDriver};
+pub use running::running_containers;
 pub use set_aside::{SetAside, read_set_aside};
 pub use signal::{parse_signal, signal_name};
 pub use step::{StepLimits, StepMount, StepMountSource, StepRequest};
