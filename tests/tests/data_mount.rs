@@ -104,7 +104,8 @@ fn a_missing_mount_is_refused_but_data_that_was_moved_off_it_opens() {
     assert_eq!(volumes_after(&format!("{UNMOUNT}; {MOUNT}")), "old\nrecent");
     assert_eq!(volumes_after(&format!("{UNMOUNT}; {remedy}")), "old");
 
-    assert_eq!(volumes_after(MOUNT), "old\nrecent");
+    host.run(MOUNT);
+    assert_eq!(volumes_after(&host.assert_refused("other or restored files")), "old\nrecent");
     assert_eq!(volumes_after(&format!("{UNMOUNT}; rm -r 'var/my data'/*; cp -a disk/* 'var/my data'")), "old\nrecent");
     assert_eq!(volumes_after("rm -r 'var/my data'"), "");
     host.run("grep 'was emptied or replaced' rcond.log");
@@ -286,4 +287,19 @@ fn a_copy_is_refused_while_containers_write_to_the_original() {
         host.until_exit("rconctl start db; kill $(cat rcond.pid)");
         assert_eq!(host.until_exit("rconctl exec db cat /data/file; kill $(cat rcond.pid)"), "latest");
     }
+}
+
+#[test]
+fn an_outdated_copy_is_refused_on_another_disk_but_not_when_it_is_restored_in_place() {
+    let Some(host) = Host::start() else { return };
+    host.run(&format!("mkdir 'var/my data' backup; mount -t tmpfs backup backup; {MOUNT}"));
+    host.volume("create old");
+    host.run("cp -a disk/. backup");
+    host.volume("create recent");
+    host.run(&format!("{UNMOUNT}; mount --bind backup 'var/my data'"));
+    host.assert_refused("other or restored files");
+    host.run(&format!("{UNMOUNT}; {MOUNT}"));
+    assert_eq!(host.volume("ls -q"), "old\nrecent");
+    host.run("rm -r disk/*; cp -a backup/. disk");
+    assert_eq!(host.volume("ls -q"), "old");
 }

@@ -72,10 +72,10 @@ impl DataMount {
             ("which is not mounted", "mount it, or import its ZFS pool")
         } else if !resolve(&self.directory).starts_with(point) {
             ("but its path no longer leads there", "restore the symbolic link")
-        } else if self.missing.is_set() {
+        } else if self.missing.is_set() || (!markers.is_empty() && !self.is_on_recorded_disk(&record)?) {
             ("which now has other or restored files", "mount the original")
         } else {
-            tracing::warn!(%directory, "the directory was emptied or replaced since the last start");
+            tracing::warn!(%directory, "the directory was emptied or replaced since the last start; if that is a mistake, stop rcond and mount the right disk");
             return Ok(());
         };
         let message = format!("`{directory}` belongs on a file system at `{}`, {problem}", point.display());
@@ -83,6 +83,12 @@ impl DataMount {
         // The refusal is the more useful error.
         let _ = sync_directory(Path::new(RECORDS));
         Err(self.refusal(message, remedy))
+    }
+
+    /// An unknown marker on that disk comes from a deliberate restore. On another disk it shows outdated data, or another host's.
+    fn is_on_recorded_disk(&self, record: &Record) -> anyhow::Result<bool> {
+        let root = nearest_separate_mount(&resolve(&self.directory))?.map(Marker::of_directory).transpose()?;
+        Ok(root.as_ref() == Some(&record.root))
     }
 
     /// Even a damaged record shows that there was a separate file system. A marker that is newer than the record comes from a restore.
@@ -138,13 +144,14 @@ impl DataMount {
     fn record_mount_point(&self, watch: &Watch) -> anyhow::Result<Option<Record>> {
         let directory = resolve(&self.directory);
         let point = nearest_separate_mount(&directory)?.filter(|point| !self.base.starts_with(point));
+        let root = point.map(Marker::of_directory).transpose()?;
         // After this check, `point` is known to belong to the watched directory.
         watch.exit_if_replaced_else(|| self.missing.clear())?;
-        let Some(point) = point else { return Ok(None) };
+        let Some((point, root)) = point.zip(root) else { return Ok(None) };
         if let Some(record) = Record::read(&self.record)?.filter(|record| record.mount_point == point) {
-            return Ok(Some(record));
+            return Ok(Some(Record { root, ..record }));
         }
-        let record = Record { mount_point: point.to_owned(), marker: Marker::of_directory(&watch.original_path())? };
+        let record = Record { mount_point: point.to_owned(), root, marker: Marker::of_directory(&watch.original_path())? };
         record.write(&self.record)?;
         Ok(Some(record))
     }

@@ -18,6 +18,8 @@ const MARKERS: [&str; 2] = ["@mount-record", "@mount-record.2"];
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) mount_point: PathBuf,
+    /// The directory at the mount point, which identifies the file system.
+    pub(super) root: Marker,
     pub(super) marker: Marker,
 }
 
