@@ -303,3 +303,16 @@ fn an_outdated_copy_is_refused_on_another_disk_but_not_when_it_is_restored_in_pl
     host.run("rm -r disk/*; cp -a backup/. disk");
     assert_eq!(host.volume("ls -q"), "old");
 }
+
+#[test]
+fn a_dangling_link_and_a_read_only_disk_are_explained() {
+    let Some(host) = Host::start() else { return };
+    host.run("ln -s ../disk/rcond 'var/my data'");
+    host.assert_fails("symbolic link to `../disk/rcond`, which does not exist");
+    host.run("mkdir disk/rcond");
+    host.volume("create kept");
+    host.run("mount -o remount,bind,ro disk");
+    host.assert_fails("file system read-write");
+    host.run("mount -o remount,bind,rw disk");
+    assert_eq!(host.volume("ls -q"), "kept");
+}

@@ -55,7 +55,8 @@ impl DataMount {
     /// Goes on after a failure, so that each missing file system is recorded.
     pub fn check_all(mounts: &[Self]) -> anyhow::Result<()> {
         let outcomes: Vec<anyhow::Result<()>> = mounts.iter().map(Self::check).collect();
-        outcomes.into_iter().collect()
+        outcomes.into_iter().collect::<anyhow::Result<()>>()?;
+        mounts.iter().try_for_each(|mount| check_links(&mount.directory))
     }
 
     /// Writes nothing to the directory, because some file systems cannot be mounted on one that has files.
@@ -164,6 +165,13 @@ impl DataMount {
         }
         Marker::remove_all(original)
     }
+}
+
+fn check_links(directory: &Path) -> anyhow::Result<()> {
+    let mut dangling = directory.ancestors().filter(|path| path.try_exists().is_ok_and(|exists| !exists));
+    let Some((link, target)) = dangling.find_map(|path| Some((path, path.read_link().ok()?))) else { return Ok(()) };
+    let message = format!("`{}` is a symbolic link to `{}`, which does not exist", link.display(), target.display());
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint("mount its disk, or create that directory to start empty").into())
 }
 
 /// The mount point of a separate file system at or above `path`.

@@ -360,6 +360,9 @@ impl EngineError {
                 "restore engine.redb in the data directory, or move it away: volumes and containers are then kept, and `rconctl doctor` shows how to recover them"
                     .into()
             }
+            Self::Io { path, source, .. } if source.kind() == io::ErrorKind::ReadOnlyFilesystem && path.ends_with("lock") => {
+                "look for disk errors with `dmesg`, and then mount the data directory's file system read-write".into()
+            }
             Self::Locked { .. } => "stop it first, or give this one another --data-dir and --run-dir".into(),
             Self::Unknown(_) => "`rconctl ps -a` lists the containers of this host".into(),
             Self::Ambiguous { .. } => "give more digits of the id".into(),
