@@ -316,3 +316,14 @@ fn a_dangling_link_and_a_read_only_disk_are_explained() {
     host.run("mount -o remount,bind,rw disk");
     assert_eq!(host.volume("ls -q"), "kept");
 }
+
+#[test]
+fn a_full_disk_with_only_the_volumes_is_reported() {
+    let Some(host) = Host::start() else { return };
+    // The doctor judges the data directory first, and rejects one in memory.
+    host.run("umount var; mkdir -p 'var/my data/volumes'; mount -t tmpfs -o size=4m small 'var/my data/volumes'");
+    host.start_daemon();
+    host.run("rconctl swarm init; ! head -c 5M /dev/zero > 'var/my data/volumes/@filler'");
+    eventually("the status has the disk", || host.shell("rconctl status | grep 'disk of node h1 is almost full'"));
+    host.run("rconctl doctor | grep 'volumes` has only 0.0 GiB left'");
+}

@@ -107,6 +107,8 @@ pub struct Disk {
     pub special: Option<&'static str>,
     /// Room that is left.
     pub free_bytes: u64,
+    /// The same for `volumes` in it, which may be on another file system. `None` before the first start.
+    pub volumes_free_bytes: Option<u64>,
     /// How long it takes until a small write has reached the disk, in the middle of some.
     pub sync: Option<Duration>,
     /// Why nothing could be written.
@@ -243,11 +245,12 @@ fn disk(path: &Path) -> Disk {
         _ => None,
     };
     let free_bytes = statvfs(there).map_or(0, |found| found.blocks_available() * found.fragment_size());
+    let volumes_free_bytes = rcon_disk::available_bytes(&path.join("volumes")).ok();
     let (sync, error) = match time_to_sync(there) {
         Ok(time) => (Some(time), None),
         Err(error) => (None, Some(error.to_string())),
     };
-    Disk { path: path.to_owned(), special, free_bytes, sync, error }
+    Disk { path: path.to_owned(), special, free_bytes, volumes_free_bytes, sync, error }
 }
 
 /// What a manager waits for with each change of the cluster's state, in the middle of some.

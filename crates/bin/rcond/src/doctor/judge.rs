@@ -205,7 +205,8 @@ fn disk(disk: &Disk) -> Finding {
         }
         None => {}
     }
-    let free = format!("{:.1} GiB", disk.free_bytes as f64 / f64::from(1 << 30));
+    let gibibytes = |bytes: u64| format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30));
+    let free = gibibytes(disk.free_bytes);
     if disk.free_bytes < FREE_BYTES {
         return Finding::bad(
             "disk",
@@ -213,6 +214,10 @@ fn disk(disk: &Disk) -> Finding {
             format!("`{path}` has only {free} left"),
             "free some space, or set data_dir to a larger disk",
         );
+    }
+    if let Some(bytes) = disk.volumes_free_bytes.filter(|bytes| *bytes < FREE_BYTES) {
+        let message = format!("`{path}/volumes` has only {} left", gibibytes(bytes));
+        return Finding::bad("disk", Verdict::Warning, message, "free some space there, or move the volumes to a larger disk");
     }
     let sync = disk.sync.unwrap_or_default();
     let time = format!("{:.1} ms", sync.as_secs_f64() * 1000.0);
@@ -302,7 +307,7 @@ mod tests {
     #[test]
     fn each_trouble_is_told_with_its_fix() {
         type Case = (&'static str, Verdict, &'static str, fn(&mut Facts));
-        let cases: [Case; 14] = [
+        let cases: [Case; 15] = [
             ("kernel", Verdict::Warning, "reboot", |facts| facts.modules = Some(false)),
             ("kernel", Verdict::Error, "modprobe vxlan", |facts| {
                 let failure =
@@ -323,6 +328,7 @@ mod tests {
             ("disk", Verdict::Error, "mount a volume", |facts| facts.disk.special = Some("overlayfs")),
             ("disk", Verdict::Error, "in memory", |facts| facts.disk.special = Some("tmpfs")),
             ("disk", Verdict::Warning, "0.5 GiB", |facts| facts.disk.free_bytes = 1 << 29),
+            ("disk", Verdict::Warning, "volumes` has only 0.0 GiB", |facts| facts.disk.volumes_free_bytes = Some(0)),
             ("disk", Verdict::Warning, "takes 30.0 ms", |facts| facts.disk.sync = Some(Duration::from_millis(30))),
             ("clock", Verdict::Warning, "set-ntp", |facts| facts.clock = Some(false)),
             ("neighbours", Verdict::Warning, "gc_thresh3", |facts| facts.neighbours = Some(1024)),

@@ -83,7 +83,7 @@ pub fn down_nodes(down: &[&Node]) -> Option<Problem> {
 fn disk_pressure(node: &Node) -> Problem {
     let (name, percent) = (&node.name, node.disk_pressure_percent);
     let (severity, condition) = if percent >= u32::from(DISK_FULL_PERCENT) { (Error, "almost full") } else { (Warning, "filling up") };
-    let detail = format!("The file system of its data directory has reached {percent}% of its space or inodes.");
+    let detail = format!("The file system of its data directory or of its volumes has reached {percent}% of its space or inodes.");
     let remedy =
         format!("See what uses it with `rconctl system df --node {name}`, and free space with `rconctl system prune --node {name}`.");
     let problem = Problem::new(Kind::Node, severity, format!("The disk of node {name} is {condition}"), detail, remedy);

@@ -41,6 +41,8 @@ pub struct Presence {
     version: &'static str,
     policy_support: Support,
     history: Arc<Mutex<History>>,
+    /// Held while the disks are measured, so that a hung one blocks only one thread.
+    measuring: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// What a host says of itself.
@@ -82,6 +84,7 @@ impl Presence {
             version: parts.version,
             policy_support: parts.networking.policy_support.clone(),
             history: Arc::new(Mutex::new(History::resume(lost.unwrap_or_default()))),
+            measuring: Arc::default(),
         }
     }
 
@@ -91,7 +94,7 @@ impl Presence {
         // A way that was narrow before this daemon started is so until it is measured again.
         let narrowest = Some(self.known_mtu()).filter(|known| (1..says.underlay_mtu).contains(&known.0));
         says.underlay_mtu = within(Mtu(says.underlay_mtu), narrowest).0;
-        says.disk_pressure_percent = self.disk_pressure(0);
+        says.disk_pressure_percent = self.disk_pressure(0).await;
         Ok(Place {
             settings: watch::Sender::new(settings),
             description: watch::Sender::new(says),
@@ -127,7 +130,7 @@ impl Presence {
             };
             let cdi_before = std::mem::replace(&mut cdi_versions, self.attributes.cdi_dirs.versions());
             let pressure_before = place.description.borrow().disk_pressure_percent;
-            let pressure = self.disk_pressure(pressure_before);
+            let pressure = self.disk_pressure(pressure_before).await;
             let is_new = is_new || cdi_before != cdi_versions || pressure != pressure_before;
             // An address that is missing may come at any moment, as a host's network does while it starts.
             let is_missing = place.unreachable.borrow().is_some();
@@ -173,8 +176,15 @@ impl Presence {
         }
     }
 
-    fn disk_pressure(&self, reported: u32) -> u32 {
-        DiskUse::of(&self.data_dir).map_or(reported, |disk| disk.pressure_percent(reported))
+    /// `volumes` may be on a disk of its own, and the fuller one counts. That may be a network file system that hangs.
+    async fn disk_pressure(&self, reported: u32) -> u32 {
+        let Ok(in_progress) = self.measuring.clone().try_lock_owned() else { return reported };
+        let directories = [self.data_dir.clone(), self.data_dir.join("volumes")];
+        let measure = rcon_spawn::blocking(move || {
+            let _in_progress = in_progress;
+            directories.iter().map(|path| DiskUse::of(path).map_or(reported, |disk| disk.pressure_percent(reported))).max()
+        });
+        tokio::time::timeout(limits::ADDRESS_LOOK, measure).await.ok().and_then(|measured| measured.ok()?).unwrap_or(reported)
     }
 
     /// The host's addresses as they are now, stored if they have changed. `None` if another host runs as this node at the old ones.
