@@ -271,19 +271,24 @@ fn a_failed_start_does_not_record_an_empty_mount_point() {
 
 #[test]
 fn a_copy_is_refused_while_containers_write_to_the_original() {
-    for directory in ["'var/my data'", "'var/my data/volumes'"] {
+    for (directory, users) in [("'var/my data'", vec!["db", "web"]), ("'var/my data/volumes'", vec!["db"])] {
         let Some(host) = Host::start() else { return };
-        let copy = format!("find disk -mindepth 1 -delete; cp -ax {directory}/. disk; mount --bind disk {directory}");
+        let copy = format!("cp -ax {directory}/. disk; mount --bind disk {directory}");
         host.start_daemon();
         host.0.import_image("h1");
-        host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+        host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000"));
+        host.run(&format!("rconctl run -d --name web --network none {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
         host.run(&copy);
-        host.assert_fails("running containers (1) still write to the original");
+        host.assert_fails(&format!("running containers ({}) still write to the original", users.len()));
 
         host.run(&format!("umount {directory}"));
-        host.until_exit("rconctl exec db sh -c 'echo latest > /data/file'; rconctl stop -t 0 db; kill $(cat rcond.pid)");
-        host.run(&copy);
+        let users = users.join(" ");
+        host.until_exit(&format!("rconctl exec db sh -c 'echo latest > /data/file'; rconctl stop -t 0 {users}; kill $(cat rcond.pid)"));
+        // As for data on the root file system.
+        host.run(&format!("{NO_RECORD}; mount --bind disk {directory}"));
+        let remedy = host.assert_refused("lacks what containers wrote to the original");
+        host.run(&format!("umount {directory}; find disk -mindepth 1 ! -name @outdated-copy -delete; {copy}; {remedy}"));
         host.until_exit("rconctl start db; kill $(cat rcond.pid)");
         assert_eq!(host.until_exit("rconctl exec db cat /data/file; kill $(cat rcond.pid)"), "latest");
     }

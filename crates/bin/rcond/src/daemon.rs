@@ -191,8 +191,11 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     DataMount::watch_existing(&mut mounts)?;
     // As failures, which say how to mend it.
     let engine = opened.map_err(|error| error.failure())?;
+    if let Err(error) = in_use.update(&mounts) {
+        warn!(error = format!("{error:#}"), "could not record the directories in use; stop all containers before you move them");
+    }
     // A disk may be full, and only a running daemon can remove containers to make room.
-    for error in in_use.update(&mounts).err().into_iter().chain(mounts.iter().filter_map(|mount| mount.update().err())) {
+    for error in mounts.iter().filter_map(|mount| mount.update().err()) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");
     }
     Ok(engine)

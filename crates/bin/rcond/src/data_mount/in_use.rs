@@ -1,7 +1,7 @@
 //! Refuses a copy of the data while containers still run on the original.
 //!
 //! Containers outlive the daemon and keep their mounts. A daemon that adopted them from a copy would lose what they write at their next
-//! start. The run directory notes which directories the last daemon used, so the note ends with the containers at a reboot.
+//! start. A file in the run directory has the device and inode of each directory that the last daemon used. A reboot removes it.
 
 use std::{
     fs, io,
@@ -10,11 +10,15 @@ use std::{
 };
 
 use anyhow::Context;
+use rcon_disk::Replace;
 use rcon_types::{Failure, FailureKind};
 
 use super::{DataMount, record};
 
-/// The note. It has a line for each of [`DataMount::all`], with its device and inode.
+/// Marks a refused copy, which stays outdated after the containers have ended. No volume can have this name.
+const OUTDATED: &str = "@outdated-copy";
+
+/// That file. It has a line for each of [`DataMount::all`].
 pub struct InUse<'a> {
     run_dir: &'a Path,
 }
@@ -25,17 +29,29 @@ impl<'a> InUse<'a> {
     }
 
     pub fn check(&self, mounts: &[DataMount; 2]) -> anyhow::Result<()> {
-        let noted = fs::read_to_string(self.path()).unwrap_or_default();
-        let is_replaced = |(mount, line): &(&DataMount, &str)| identify(&mount.directory).ok().as_deref() != Some(line);
-        let Some((replaced, _)) = mounts.iter().zip(noted.lines()).find(is_replaced) else { return Ok(()) };
-        let count = rcon_engine::running_containers(&mounts[0].directory, self.run_dir).len();
-        if count == 0 {
-            return Ok(());
+        if let Some((directory, users @ 1..)) = self.find_replaced(mounts) {
+            // The refusal is the more useful error.
+            let _ = Replace::file(&directory.join(OUTDATED)).write(b"");
+            let directory = directory.display();
+            let message = format!("`{directory}` was moved or replaced, but running containers ({users}) still write to the original");
+            let hint = "put the original back, start rcond, stop the containers and rcond, and copy again; if the original is lost, reboot";
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into());
         }
-        let directory = replaced.directory.display();
-        let message = format!("`{directory}` was moved or replaced, but running containers ({count}) still write to the original");
-        let hint = "put the original back, start rcond, stop the containers and rcond, and copy again; if the original is lost, reboot";
+        let Some(copy) = mounts.iter().map(|mount| &mount.directory).find(|path| path.join(OUTDATED).exists()) else { return Ok(()) };
+        let message = format!("`{}` is a copy that lacks what containers wrote to the original afterwards", copy.display());
+        let marker = copy.join(OUTDATED);
+        let hint = format!("copy the original again unless it is lost, and then run `rm {}`", shlex::try_quote(&marker.to_string_lossy())?);
         Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into())
+    }
+
+    /// The outermost directory that is not the one of the last daemon, and the number of containers that use the original.
+    fn find_replaced<'m>(&self, mounts: &'m [DataMount; 2]) -> Option<(&'m Path, usize)> {
+        let used = fs::read_to_string(self.path()).ok()?;
+        let (replaced, _) =
+            mounts.iter().zip(used.lines()).find(|(mount, line)| identify(&mount.directory).ok().as_deref() != Some(line))?;
+        let data_dir = &mounts[0].directory;
+        let running = rcon_engine::running_containers(data_dir, self.run_dir);
+        Some((&replaced.directory, running.iter().filter(|container| container.has_volumes || replaced.directory == *data_dir).count()))
     }
 
     /// The caller must hold the data directory's lock.
@@ -45,7 +61,7 @@ impl<'a> InUse<'a> {
         record::remove(&path)?;
         let watches = mounts.iter().map_while(|mount| mount.watch.as_ref());
         let lines: io::Result<Vec<String>> = watches.map(|watch| identify(&watch.original_path())).collect();
-        let written = lines.and_then(|lines| rcon_disk::Replace::file(&path).synced(false).write(lines.join("\n").as_bytes()));
+        let written = lines.and_then(|lines| Replace::file(&path).synced(false).write(lines.join("\n").as_bytes()));
         written.with_context(|| format!("could not write `{}`", path.display()))
     }
 
