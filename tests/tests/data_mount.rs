@@ -263,10 +263,14 @@ fn a_missing_disk_is_refused_even_if_it_was_too_full_for_a_marker() {
 }
 
 #[test]
-fn a_failed_start_does_not_record_an_empty_mount_point() {
+fn the_original_opens_after_a_failed_start_on_a_copy() {
     let Some(host) = Host::start() else { return };
-    host.run(&format!("mkdir 'var/my data'; {DAEMON} --storage-driver btrfs 2>&1 | grep 'needs a data directory on btrfs'"));
-    assert_eq!(host.run("mkdir -p /var/lib/rcond-mounts; ls /var/lib/rcond-mounts"), "");
+    for records in ["true", NO_RECORD] {
+        host.volume("create kept");
+        host.run(&format!("{records}; cp -a 'var/my data/.' disk; {MOUNT}"));
+        host.run(&format!("{DAEMON} --storage-driver btrfs 2>&1 | grep 'needs a data directory on btrfs'; {UNMOUNT}"));
+        assert_eq!(host.volume("ls -q"), "kept");
+    }
 }
 
 #[test]

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
-    data_mount::{DataMount, InUse},
+    data_mount::{DataMount, InUse, SavedRecord},
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
@@ -182,13 +182,16 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
         make_directory(directory)?;
     }
     DataMount::watch_existing(&mut mounts)?;
-    for mount in &mounts {
-        // `update` tries again, and reports a failure.
-        let _ = mount.record_before_use();
-    }
-    let opened = Engine::open(engine_options(config)?).await;
+    let options = engine_options(config)?;
+    // `update` tries again, and reports a failure.
+    let replaced: Vec<_> = mounts.iter().filter_map(|mount| mount.record_before_use().ok()?).collect();
+    let opened = Engine::open(options).await;
     // Also after a failure, which a replaced directory can cause.
     DataMount::watch_existing(&mut mounts)?;
+    if opened.is_err() {
+        // So that the operator can go back from a copy that does not work.
+        replaced.iter().for_each(SavedRecord::restore);
+    }
     // As failures, which say how to mend it.
     let engine = opened.map_err(|error| error.failure())?;
     if let Err(error) = in_use.update(&mounts) {

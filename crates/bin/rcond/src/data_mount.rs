@@ -22,6 +22,7 @@ use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
 pub use in_use::InUse;
+pub use record::SavedRecord;
 use record::{Marker, MissingFlag, Record};
 use watch::Watch;
 
@@ -122,14 +123,16 @@ impl DataMount {
     }
 
     /// Records a new mount point before the data is used, so that its absence is detected even if this start never writes a marker.
-    /// Writes nothing to the directory, and needs no lock.
-    pub fn record_before_use(&self) -> anyhow::Result<()> {
-        let Some(watch) = &self.watch else { return Ok(()) };
+    /// Writes nothing to the directory, and needs no lock. Returns the previous record if it was changed.
+    pub fn record_before_use(&self) -> anyhow::Result<Option<SavedRecord>> {
+        let Some(watch) = &self.watch else { return Ok(None) };
         // An empty directory has nothing to lose, and may be waiting for its mount.
-        if fs::read_dir(watch.original_path())?.next().is_some() {
-            self.record_mount_point(watch)?;
+        if fs::read_dir(watch.original_path())?.next().is_none() {
+            return Ok(None);
         }
-        Ok(())
+        let before = SavedRecord::of(&self.record)?;
+        self.record_mount_point(watch)?;
+        Ok((SavedRecord::of(&self.record)? != before).then_some(before))
     }
 
     /// Brings the record up to date. The caller must hold the data directory's lock.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
+use nix::sys::statvfs::statvfs;
 use rcon_disk::{Replace, ignore_missing};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,25 @@ impl Record {
         let records = path.with_file_name("");
         fs::create_dir_all(&records).with_context(|| format!("could not create `{}`", records.display()))?;
         write(path, &serde_json::to_vec(self)?)
+    }
+}
+
+/// The content of a record's file, or its absence.
+#[derive(PartialEq, Eq)]
+pub struct SavedRecord {
+    path: PathBuf,
+    bytes: Option<Vec<u8>>,
+}
+
+impl SavedRecord {
+    pub(super) fn of(path: &Path) -> anyhow::Result<Self> {
+        Ok(Self { path: path.to_owned(), bytes: read(path)? })
+    }
+
+    pub fn restore(&self) {
+        if let Err(error) = self.bytes.as_ref().map_or_else(|| remove(&self.path), |bytes| write(&self.path, bytes)) {
+            tracing::warn!(error = format!("{error:#}"), "could not restore the previous mount record");
+        }
     }
 }
 
@@ -69,19 +89,21 @@ impl MissingFlag {
     }
 }
 
-/// A file in the directory, or the directory itself until that file is written.
+/// A marker file in the directory. A directory itself stands in for one that is not written yet, and identifies a file system.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Marker {
-    /// The file's content, which is random and changes at each start.
+    /// A file's content, which is random and changes at each start. For a directory, the id of its file system.
     pub(super) id: String,
     /// The birth time, or the ctime on a file system without one. `cp`, `tar` and `rsync` cannot preserve either.
     created: Duration,
 }
 
 impl Marker {
-    /// No copy of the directory matches this. Without a birth time the original does not either once its entries change, which is safe.
+    /// No copy of the directory matches this. Without a birth time the original does not either once its entries change.
+    /// That can only cause a refusal.
     pub(super) fn of_directory(directory: &Path) -> anyhow::Result<Self> {
-        Self::of(directory, "directory".to_owned())
+        let file_system = statvfs(directory).with_context(|| format!("could not read `{}`", directory.display()))?;
+        Self::of(directory, format!("file system {:x}", file_system.filesystem_id()))
     }
 
     pub(super) fn read_all(directory: &Path) -> anyhow::Result<Vec<Self>> {
