@@ -1,7 +1,9 @@
 //! Data on a separate file system that is missing, or that comes or goes while the daemon runs.
 
 use rcon_lab::{Daemon, HostOptions};
-use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can, older_build};
+
+use crate::upgrade::{RELEASE, RELEASE_WITH_ROUTES};
 
 const DAEMON: &str = "rcond --run-dir /run/rcond --data-dir \"$PWD/var/my data\"";
 const MOUNT: &str = "mount --bind disk 'var/my data'";
@@ -42,7 +44,11 @@ impl Host {
     }
 
     fn start_daemon(&self) {
-        self.run(&format!("{DAEMON} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
+        self.start_program(DAEMON);
+    }
+
+    fn start_program(&self, daemon: &str) {
+        self.run(&format!("{daemon} > rcond.log 2>&1 < /dev/null & echo $! > rcond.pid"));
         eventually("the daemon answers", || self.shell("rconctl info || { cat rcond.log >&2; false; }"));
     }
 
@@ -296,6 +302,71 @@ fn a_copy_is_refused_while_containers_write_to_the_original() {
         host.until_exit("rconctl start db; kill $(cat rcond.pid)");
         assert_eq!(host.until_exit("rconctl exec db cat /data/file; kill $(cat rcond.pid)"), "latest");
     }
+}
+
+#[test]
+fn a_restore_in_place_is_refused_until_the_containers_have_ended() {
+    for directory in ["'var/my data'", "'var/my data/volumes'", "'var/my data/volumes/data'"] {
+        let Some(host) = Host::start() else { return };
+        host.start_daemon();
+        host.0.import_image("h1");
+        host.run(&format!("rconctl run -d --name db --network none -v 'data:/my files' {IMAGE} sleep 1000"));
+        host.run("rconctl exec db sh -c 'cd /my*; echo saved > file'; kill $(cat rcond.pid)");
+        host.wait_for_exit();
+        // The container's root file system is mounted there, and stays.
+        host.run(&format!("cp -ax {directory}/. disk; find {directory} -xdev ! -type d -delete"));
+        host.run(&format!("find {directory} -xdev -name _data -delete; cp -a disk/. {directory}"));
+        host.assert_fails("running containers (1) still write to the original");
+
+        host.run("kill -KILL $(cat /run/rcond/shim/*/init.pid)");
+        eventually("the container has ended", || host.shell("test -e /run/rcond/shim/*/exit.json"));
+        host.run(&host.assert_refused("lacks what containers wrote to the original"));
+        assert_eq!(host.until_exit("rconctl start db > /dev/null; rconctl exec db cat '/my files/file'; kill $(cat rcond.pid)"), "saved");
+    }
+}
+
+#[test]
+fn a_move_together_with_an_upgrade_is_refused_while_containers_run() {
+    for release in [RELEASE, RELEASE_WITH_ROUTES].into_iter().filter_map(older_build) {
+        for directory in ["'var/my data'", "'var/my data/volumes'"] {
+            let Some(host) = Host::start() else { return };
+            host.start_program(&format!("{}/{DAEMON}", release.display()));
+            host.0.import_image("h1");
+            host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+            host.wait_for_exit();
+            host.run(&format!("cp -ax {directory}/. disk; mount --bind disk {directory}"));
+            host.assert_fails("running containers (1) still write to the original");
+            host.run(&format!("umount {directory}"));
+            assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+        }
+    }
+}
+
+#[test]
+fn unusual_mounts_of_a_running_container_are_not_taken_for_a_move() {
+    let Some(host) = Host::start() else { return };
+    host.start_daemon();
+    host.0.import_image("h1");
+    host.run(&format!(
+        "mkdir -p docker/same/_data docker/bound/_data
+        rconctl volume create -o type=none -o o=bind -o device=$PWD/docker/bound/_data bound
+        run() {{ name=$1; shift; rconctl run -d --name $name --network none \"$@\" {IMAGE} sleep 1000; }}
+        run from-docker -v same:/new -v $PWD/docker/same/_data:/old -v bound:/bound
+        run hiding --privileged -v hidden:/data
+        rconctl exec hiding sh -c 'mount -t tmpfs own /data && touch /data/name && mount --bind /data/name /etc/hostname'
+        run first -v filled:/empty -v shared:/shared -v deleted:/deleted
+        run second -v filled:/etc
+        rconctl exec first mkdir /shared/kept /shared/renewed
+        run kept --mount type=volume,src=shared,dst=/part,volume-subpath=kept
+        run renewed --mount type=volume,src=shared,dst=/part,volume-subpath=renewed
+        rconctl exec first sh -c 'rmdir /shared/renewed && mkdir /shared/renewed'
+        kill $(cat rcond.pid)"
+    ));
+    host.wait_for_exit();
+    host.run("rmdir 'var/my data/volumes/deleted/_data'");
+    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "6");
+    // The engine has made an empty directory for the deleted volume.
+    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "6");
 }
 
 #[test]

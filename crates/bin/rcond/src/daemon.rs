@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
-    data_mount::{DataMount, InUse, SavedRecord},
+    data_mount::{DataMount, SavedRecord, refuse_outdated_copy},
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
@@ -176,8 +176,7 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     // Before the check, so that no change after it is missed, and again after each step that can create a directory.
     DataMount::watch_existing(&mut mounts)?;
     DataMount::check_all(&mounts)?;
-    let in_use = InUse::of(&config.run_dir);
-    in_use.check(&mounts)?;
+    refuse_outdated_copy(&mounts, &config.run_dir)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }
@@ -194,9 +193,6 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     }
     // As failures, which say how to mend it.
     let engine = opened.map_err(|error| error.failure())?;
-    if let Err(error) = in_use.update(&mounts) {
-        warn!(error = format!("{error:#}"), "could not record the directories in use; stop all containers before you move them");
-    }
     // A disk may be full, and only a running daemon can remove containers to make room.
     for error in mounts.iter().filter_map(|mount| mount.update().err()) {
         warn!(error = format!("{error:#}"), "could not record the data directory's mount point; the next start tries again");

@@ -21,7 +21,7 @@ use rcon_disk::{mounts, sync_directory};
 use rcon_image::Digest;
 use rcon_types::{Failure, FailureKind};
 
-pub use in_use::InUse;
+pub use in_use::refuse_outdated_copy;
 pub use record::SavedRecord;
 use record::{Marker, MissingFlag, Record};
 use watch::Watch;
