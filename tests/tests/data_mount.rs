@@ -1,5 +1,7 @@
 //! Data on a separate file system that is missing, or that comes or goes while the daemon runs.
 
+use std::path::Path;
+
 use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can, older_build};
 
@@ -290,7 +292,7 @@ fn a_copy_is_refused_while_containers_write_to_the_original() {
         host.run(&format!("rconctl run -d --name web --network none {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
         host.run(&copy);
-        host.assert_fails(&format!("running containers ({}) still write to the original", users.len()));
+        host.assert_fails(&format!("running containers ({}) still write to the original", users.join(", ")));
 
         host.run(&format!("umount {directory}"));
         let users = users.join(" ");
@@ -306,7 +308,7 @@ fn a_copy_is_refused_while_containers_write_to_the_original() {
 
 #[test]
 fn a_restore_in_place_is_refused_until_the_containers_have_ended() {
-    for directory in ["'var/my data'", "'var/my data/volumes'", "'var/my data/volumes/data'"] {
+    for (directory, named) in [("'var/my data'", "/my data/`"), ("'var/my data/volumes'", "/volumes/data`")] {
         let Some(host) = Host::start() else { return };
         host.start_daemon();
         host.0.import_image("h1");
@@ -316,13 +318,55 @@ fn a_restore_in_place_is_refused_until_the_containers_have_ended() {
         // The container's root file system is mounted there, and stays.
         host.run(&format!("cp -ax {directory}/. disk; find {directory} -xdev ! -type d -delete"));
         host.run(&format!("find {directory} -xdev -name _data -delete; cp -a disk/. {directory}"));
-        host.assert_fails("running containers (1) still write to the original");
+        host.assert_fails(&format!("{named} was moved or replaced, but running containers (db) still write"));
 
         host.run("kill -KILL $(cat /run/rcond/shim/*/init.pid)");
         eventually("the container has ended", || host.shell("test -e /run/rcond/shim/*/exit.json"));
         host.run(&host.assert_refused("lacks what containers wrote to the original"));
         assert_eq!(host.until_exit("rconctl start db > /dev/null; rconctl exec db cat '/my files/file'; kill $(cat rcond.pid)"), "saved");
     }
+}
+
+#[test]
+fn one_replaced_volume_is_refused_until_the_original_is_back() {
+    for mount in ["-v data:/data", "--mount type=volume,src=data,dst=/data,volume-subpath=part"] {
+        let Some(host) = Host::start() else { return };
+        let run = |line: &str| host.run(&format!("cd 'var/my data/volumes'; {line}"));
+        let assert_refused = || host.assert_fails("/volumes/data` was moved or replaced, but running containers (db) still write");
+        host.start_daemon();
+        host.0.import_image("h1");
+        run("rconctl volume create data; mkdir data/_data/part");
+        host.run(&format!("rconctl run -d --name db --network none {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+        host.wait_for_exit();
+        for directory in ["data", "data/_data"] {
+            run(&format!("mv {directory} {directory}.old; cp -a {directory}.old {directory}"));
+            assert_refused();
+            run(&format!("rm -r {directory}; mv {directory}.old {directory}"));
+        }
+        host.run("cp -a 'var/my data/volumes/data/_data/.' disk; mount --bind disk 'var/my data/volumes/data/_data'");
+        assert_refused();
+        run("umount data/_data");
+        assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+    }
+}
+
+#[test]
+fn a_hung_mount_of_a_running_container_does_not_block_the_start() {
+    let Some(host) = Host::start() else { return };
+    if !Path::new("/dev/fuse").exists() || host.shell("command -v rclone").is_err() {
+        return eprintln!("SKIPPED: a hung file system needs FUSE and rclone");
+    }
+    host.start_daemon();
+    host.0.import_image("h1");
+    host.run("mkdir -p remote/cache share; HOME=$PWD rclone mount --attr-timeout 0 remote share > /dev/null 2>&1 & echo $! > rclone.pid");
+    eventually("the share is mounted", || host.shell("test -d share/cache"));
+    host.run(&format!("rconctl run -d --name db --network none -v $PWD/share:/app -v cache:/app/cache {IMAGE} sleep 1000"));
+    host.run("kill $(cat rcond.pid)");
+    host.wait_for_exit();
+    host.run("kill -STOP $(cat rclone.pid)");
+    host.start_daemon();
+    let log = host.run("kill -CONT $(cat rclone.pid); cat rcond.log");
+    assert!(log.contains("not all containers were checked"), "{log}");
 }
 
 #[test]
@@ -335,7 +379,7 @@ fn a_move_together_with_an_upgrade_is_refused_while_containers_run() {
             host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
             host.wait_for_exit();
             host.run(&format!("cp -ax {directory}/. disk; mount --bind disk {directory}"));
-            host.assert_fails("running containers (1) still write to the original");
+            host.assert_fails("still write to the original");
             host.run(&format!("umount {directory}"));
             assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
         }
@@ -348,10 +392,13 @@ fn unusual_mounts_of_a_running_container_are_not_taken_for_a_move() {
     host.start_daemon();
     host.0.import_image("h1");
     host.run(&format!(
-        "mkdir -p docker/same/_data docker/bound/_data
+        "mkdir -p docker/same/_data docker/bound/_data docker/part/_data/sub docker/memory/_data
         rconctl volume create -o type=none -o o=bind -o device=$PWD/docker/bound/_data bound
+        rconctl volume create -o type=none -o o=bind -o device=$PWD/docker/part/_data/sub part
+        rconctl volume create -o type=tmpfs -o device=tmpfs memory
         run() {{ name=$1; shift; rconctl run -d --name $name --network none \"$@\" {IMAGE} sleep 1000; }}
-        run from-docker -v same:/new -v $PWD/docker/same/_data:/old -v bound:/bound
+        run from-docker -v same:/new -v $PWD/docker/same/_data:/old -v bound:/bound -v part:/part \\
+            -v memory:/memory -v $PWD/docker/memory/_data:/old-memory
         run hiding --privileged -v hidden:/data
         rconctl exec hiding sh -c 'mount -t tmpfs own /data && touch /data/name && mount --bind /data/name /etc/hostname'
         run first -v filled:/empty -v shared:/shared -v deleted:/deleted

@@ -176,7 +176,7 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     // Before the check, so that no change after it is missed, and again after each step that can create a directory.
     DataMount::watch_existing(&mut mounts)?;
     DataMount::check_all(&mounts)?;
-    refuse_outdated_copy(&mounts, &config.run_dir)?;
+    refuse_outdated_copy(&config.data_dir, &config.run_dir)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }

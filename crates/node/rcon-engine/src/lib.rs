@@ -95,7 +95,7 @@ pub use request::{
 };
 pub use restart::{RestartPolicy, Restarts};
 pub use root::{Storage, StorageDriver};
-pub use running::{ReplacedFiles, find_replaced_files};
+pub use running::{ReplacedFile, find_replaced_files};
 pub use set_aside::{SetAside, read_set_aside};
 pub use signal::{parse_signal, signal_name};
 pub use step::{StepLimits, StepMount, StepMountSource, StepRequest};

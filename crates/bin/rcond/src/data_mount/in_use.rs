@@ -1,36 +1,83 @@
 //! Refuses a copy of the data while containers still run on the original.
 //!
 //! Containers outlive the daemon and keep their mounts. A daemon that adopted them from a copy would lose what they write at their next
-//! start.
+//! start. The copy stays outdated after they have ended, so a file in the data directory identifies it.
 
-use std::path::Path;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::{Duration, SystemTime},
+};
 
 use rcon_disk::Replace;
-use rcon_engine::{ReplacedFiles, find_replaced_files};
+use rcon_engine::{ReplacedFile, find_replaced_files};
 use rcon_types::{Failure, FailureKind};
 
-use super::DataMount;
-
-/// Marks a refused copy, which stays outdated after the containers have ended. No volume can have this name.
+/// Has [`Copies`] as JSON. Entries stay when the original is put back, in case the copy returns.
 const OUTDATED: &str = "@outdated-copy";
 
-/// `mounts` are those of [`DataMount::all`].
-pub fn refuse_outdated_copy(mounts: &[DataMount; 2], run_dir: &Path) -> anyhow::Result<()> {
-    let [data_dir, volumes] = mounts.each_ref().map(|mount| mount.directory.as_path());
-    let replaced = find_replaced_files(data_dir, run_dir);
-    if let users @ 1.. = replaced.len() {
-        let directory = if replaced.contains(&ReplacedFiles::Container) { data_dir } else { volumes };
+/// How long to wait for the search's next finding or its end. It can reach a container's NFS or FUSE mount.
+const DEADLINE: Duration = Duration::from_secs(10);
+
+/// The files of refused copies, by their paths in the data directory.
+type Copies = BTreeMap<PathBuf, Identity>;
+
+/// The inode number, and the birth time where there is one. Device numbers may change with a reboot.
+type Identity = (u64, Option<SystemTime>);
+
+pub fn refuse_outdated_copy(data_dir: &Path, run_dir: &Path) -> anyhow::Result<()> {
+    let list = data_dir.join(OUTDATED);
+    let mut copies: Copies = fs::read(&list).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+    let replaced = find_with_deadline(data_dir, run_dir)?;
+    if let Some(directory) = outermost(data_dir, replaced.iter().map(|file| &file.path)) {
+        copies.extend(replaced.iter().filter_map(|file| Some((file.path.clone(), identify(&data_dir.join(&file.path))?))));
         // The refusal is the more useful error.
-        let _ = Replace::file(&directory.join(OUTDATED)).write(b"");
-        let directory = directory.display();
-        let message =
-            format!("files in `{directory}` were moved or replaced, but running containers ({users}) still write to the originals");
-        let hint = "put the originals back, start rcond, stop the containers and rcond, and copy again; if the originals are lost, reboot";
+        let _ = Replace::file(&list).write(&serde_json::to_vec(&copies)?);
+        let names: BTreeSet<&str> = replaced.iter().map(|file| file.container.as_str()).collect();
+        let (directory, names) = (directory.display(), Vec::from_iter(names).join(", "));
+        let message = format!("`{directory}` was moved or replaced, but running containers ({names}) still write to the original");
+        let hint = "put the original back, start rcond, stop the containers and rcond, and copy again; if the original is lost, reboot";
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into());
     }
-    let Some(copy) = [data_dir, volumes].into_iter().find(|path| path.join(OUTDATED).exists()) else { return Ok(()) };
+    copies.retain(|path, copy| identify(&data_dir.join(path)) == Some(*copy));
+    let Some(copy) = outermost(data_dir, copies.keys()) else { return Ok(()) };
     let message = format!("`{}` is a copy that lacks what containers wrote to the original afterwards", copy.display());
-    let marker = copy.join(OUTDATED);
-    let hint = format!("copy the original again unless it is lost, and then run `rm {}`", shlex::try_quote(&marker.to_string_lossy())?);
+    let hint = format!("copy the original again unless it is lost, and then run `rm {}`", shlex::try_quote(&list.to_string_lossy())?);
     Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into())
+}
+
+/// Returns what was found until the search ended or hung. A system call cannot be cancelled, so it has its own thread.
+fn find_with_deadline(data_dir: &Path, run_dir: &Path) -> anyhow::Result<Vec<ReplacedFile>> {
+    let (data_dir, run_dir) = (data_dir.to_owned(), run_dir.to_owned());
+    let (sender, receiver) = mpsc::sync_channel(0);
+    thread::Builder::new().spawn(move || find_replaced_files(&data_dir, &run_dir).try_for_each(|file| sender.send(file)))?;
+    let mut found = Vec::new();
+    loop {
+        match receiver.recv_timeout(DEADLINE) {
+            Ok(file) => found.push(file),
+            Err(RecvTimeoutError::Disconnected) => return Ok(found),
+            Err(RecvTimeoutError::Timeout) => {
+                tracing::warn!("a file system of a running container does not answer; not all containers were checked for moved data");
+                return Ok(found);
+            }
+        }
+    }
+}
+
+/// The directory to name in an error: that of one volume, `volumes`, or the data directory. `None` without paths.
+fn outermost<'a>(data_dir: &Path, paths: impl Iterator<Item = &'a PathBuf>) -> Option<PathBuf> {
+    let volumes: BTreeSet<Option<&Path>> = paths.map(|path| path.ancestors().find(|up| up.parent() == Some("volumes".as_ref()))).collect();
+    Some(match *volumes.first()? {
+        None => data_dir.to_owned(),
+        Some(volume) if volumes.len() == 1 => data_dir.join(volume),
+        Some(_) => data_dir.join("volumes"),
+    })
+}
+
+fn identify(path: &Path) -> Option<Identity> {
+    fs::metadata(path).ok().map(|file| (file.ino(), file.created().ok()))
 }
