@@ -322,32 +322,78 @@ fn a_restore_in_place_is_refused_until_the_containers_have_ended() {
 
         host.run("kill -KILL $(cat /run/rcond/shim/*/init.pid)");
         eventually("the container has ended", || host.shell("test -e /run/rcond/shim/*/exit.json"));
-        host.run(&host.assert_refused("lacks what containers wrote to the original"));
         assert_eq!(host.until_exit("rconctl start db > /dev/null; rconctl exec db cat '/my files/file'; kill $(cat rcond.pid)"), "saved");
     }
 }
 
 #[test]
 fn one_replaced_volume_is_refused_until_the_original_is_back() {
-    for mount in ["-v data:/data", "--mount type=volume,src=data,dst=/data,volume-subpath=part"] {
+    let subpath = "-v other:/a --mount 'type=volume,src=data,dst=/data,volume-subpath=my part'";
+    for (mount, data_aside) in [("-v data:/data", "../old"), (subpath, "data/_data.old")] {
         let Some(host) = Host::start() else { return };
         let run = |line: &str| host.run(&format!("cd 'var/my data/volumes'; {line}"));
         let assert_refused = || host.assert_fails("/volumes/data` was moved or replaced, but running containers (db) still write");
+        // The data directory's own path may have the name of a volume's directory.
+        host.run("mkdir -p var/_data/rcon 'var/my data'; mount --bind var/_data/rcon 'var/my data'");
         host.start_daemon();
         host.0.import_image("h1");
-        run("rconctl volume create data; mkdir data/_data/part");
+        run("rconctl volume create data; mkdir 'data/_data/my part'");
         host.run(&format!("rconctl run -d --name db --network none {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
-        for directory in ["data", "data/_data"] {
-            run(&format!("mv {directory} {directory}.old; cp -a {directory}.old {directory}"));
+        for (directory, aside) in [("data", "../old"), ("data/_data", data_aside)] {
+            run(&format!("mv {directory} {aside}; cp -a {aside} {directory}"));
             assert_refused();
-            run(&format!("rm -r {directory}; mv {directory}.old {directory}"));
+            run(&format!("rm -r {directory}; mv {aside} {directory}"));
         }
         host.run("cp -a 'var/my data/volumes/data/_data/.' disk; mount --bind disk 'var/my data/volumes/data/_data'");
         assert_refused();
-        run("umount data/_data");
+        run("umount data/_data; mv data/_data data/old; mkdir data/_data");
+        host.run("mount --bind disk 'var/my data/volumes/data/_data'");
+        assert_refused();
+        run("umount data/_data; rmdir data/_data; mv data/old data/_data");
         assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
     }
+}
+
+#[test]
+fn a_subpath_is_checked_even_if_the_summary_does_not_tell_its_volume() {
+    let bind_of_own_volume = "-v other:/a -v \"$PWD/var/my data/volumes/other/_data:/b\"";
+    for (mounts, afterwards) in [(bind_of_own_volume, "true"), ("", "rm var/*/containers/*/summary.json")] {
+        let Some(host) = Host::start() else { return };
+        host.start_daemon();
+        host.0.import_image("h1");
+        host.run("rconctl volume create other; rconctl volume create data; mkdir 'var/my data/volumes/data/_data/part'");
+        let mounts = format!("{mounts} --mount type=volume,src=data,dst=/data,volume-subpath=part");
+        host.run(&format!("rconctl run -d --name db --network none {mounts} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+        host.wait_for_exit();
+        host.run(afterwards);
+        host.run("cp -a 'var/my data/volumes/data/.' disk; mount --bind disk 'var/my data/volumes/data'");
+        host.assert_fails("/volumes/data` was moved or replaced");
+        host.run("umount 'var/my data/volumes/data'");
+        assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+    }
+}
+
+#[test]
+fn an_outdated_copy_on_xfs_stays_refused_under_another_device_number() {
+    let Some(host) = Host::start() else { return };
+    if host.shell("truncate -s 300M xfs.img; mkfs.xfs xfs.img; mkdir 'var/my data'; mount -o loop xfs.img disk").is_err() {
+        return eprintln!("SKIPPED: this test needs XFS and mkfs.xfs");
+    }
+    host.run("mkdir 'var/my data/volumes'; mount --bind disk 'var/my data/volumes'");
+    host.start_daemon();
+    host.0.import_image("h1");
+    host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+    host.wait_for_exit();
+    host.run("mv disk/data disk/.old; cp -a disk/.old disk/data");
+    host.assert_fails("running containers (db) still write");
+
+    host.run("kill -KILL $(cat /run/rcond/shim/*/init.pid)");
+    eventually("the container has ended", || host.shell("test -e /run/rcond/shim/*/exit.json"));
+    // As after a reboot that finds the disks in another order.
+    host.run("sync -f disk; cp --sparse=always xfs.img same.img; umount 'var/my data/volumes'");
+    host.run("mount -o loop,nouuid same.img 'var/my data/volumes'");
+    host.assert_refused("lacks what containers wrote to the original");
 }
 
 #[test]
@@ -392,28 +438,31 @@ fn unusual_mounts_of_a_running_container_are_not_taken_for_a_move() {
     host.start_daemon();
     host.0.import_image("h1");
     host.run(&format!(
-        "mkdir -p docker/same/_data docker/bound/_data docker/part/_data/sub docker/memory/_data
+        "mkdir -p docker/same/_data docker/bound/_data docker/part/_data/sub docker/memory/_data site/_data
         rconctl volume create -o type=none -o o=bind -o device=$PWD/docker/bound/_data bound
         rconctl volume create -o type=none -o o=bind -o device=$PWD/docker/part/_data/sub part
         rconctl volume create -o type=tmpfs -o device=tmpfs memory
+        rconctl volume create -o type=none -o o=bind -o device=$PWD/site site
         run() {{ name=$1; shift; rconctl run -d --name $name --network none \"$@\" {IMAGE} sleep 1000; }}
         run from-docker -v same:/new -v $PWD/docker/same/_data:/old -v bound:/bound -v part:/part \\
             -v memory:/memory -v $PWD/docker/memory/_data:/old-memory
         run hiding --privileged -v hidden:/data
         rconctl exec hiding sh -c 'mount -t tmpfs own /data && touch /data/name && mount --bind /data/name /etc/hostname'
         run first -v filled:/empty -v shared:/shared -v deleted:/deleted
-        run second -v filled:/etc
-        rconctl exec first mkdir /shared/kept /shared/renewed
+        run second -v filled:/etc -v read:/read:ro --mount type=volume,src=site,dst=/site,volume-subpath=_data
+        rconctl exec first mkdir /shared/kept /shared/renewed /shared/mounted
+        mount --bind docker/same/_data 'var/my data/volumes/shared/_data/mounted'
+        run mounted --mount type=volume,src=shared,dst=/part,volume-subpath=mounted
         run kept --mount type=volume,src=shared,dst=/part,volume-subpath=kept
         run renewed --mount type=volume,src=shared,dst=/part,volume-subpath=renewed
         rconctl exec first sh -c 'rmdir /shared/renewed && mkdir /shared/renewed'
         kill $(cat rcond.pid)"
     ));
     host.wait_for_exit();
-    host.run("rmdir 'var/my data/volumes/deleted/_data'");
-    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "6");
+    host.run("cd 'var/my data/volumes'; rmdir deleted/_data; mv read ../old; cp -a ../old read");
+    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
     // The engine has made an empty directory for the deleted volume.
-    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "6");
+    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
 }
 
 #[test]

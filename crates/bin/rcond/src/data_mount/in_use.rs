@@ -13,6 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use nix::sys::statvfs::statvfs;
 use rcon_disk::Replace;
 use rcon_engine::{ReplacedFile, find_replaced_files};
 use rcon_types::{Failure, FailureKind};
@@ -26,15 +27,17 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// The files of refused copies, by their paths in the data directory.
 type Copies = BTreeMap<PathBuf, Identity>;
 
-/// The inode number, and the birth time where there is one. Device numbers may change with a reboot.
-type Identity = (u64, Option<SystemTime>);
+/// The file system's id, which tells snapshots apart, the inode number and the birth time.
+type Identity = (Option<u64>, u64, Option<SystemTime>);
 
 pub fn refuse_outdated_copy(data_dir: &Path, run_dir: &Path) -> anyhow::Result<()> {
     let list = data_dir.join(OUTDATED);
     let mut copies: Copies = fs::read(&list).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     let replaced = find_with_deadline(data_dir, run_dir)?;
     if let Some(directory) = outermost(data_dir, replaced.iter().map(|file| &file.path)) {
-        copies.extend(replaced.iter().filter_map(|file| Some((file.path.clone(), identify(&data_dir.join(&file.path))?))));
+        // If the original is gone, the copy is the best that is left.
+        let outdated = replaced.iter().filter(|file| !file.is_original_deleted);
+        copies.extend(outdated.filter_map(|file| Some((file.path.clone(), identify(&data_dir.join(&file.path))?))));
         // The refusal is the more useful error.
         let _ = Replace::file(&list).write(&serde_json::to_vec(&copies)?);
         let names: BTreeSet<&str> = replaced.iter().map(|file| file.container.as_str()).collect();
@@ -79,5 +82,8 @@ fn outermost<'a>(data_dir: &Path, paths: impl Iterator<Item = &'a PathBuf>) -> O
 }
 
 fn identify(path: &Path) -> Option<Identity> {
-    fs::metadata(path).ok().map(|file| (file.ino(), file.created().ok()))
+    let file = fs::metadata(path).ok()?;
+    // The id of XFS is its device number, which may change with a reboot.
+    let file_system = Some(statvfs(path).ok()?.filesystem_id()).filter(|&id| id != file.dev());
+    Some((file_system, file.ino(), file.created().ok()))
 }

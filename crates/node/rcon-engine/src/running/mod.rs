@@ -1,9 +1,9 @@
 //! Finds running containers whose files were moved or replaced, without opening the data directory.
 //!
-//! A container keeps its bind mounts when their sources are moved, hidden or deleted. Its OCI bundle says which of them come from the data
-//! directory, and each mounted file is compared with the one that is there now. A mount that does not tell counts as unchanged, because
-//! a finding keeps the daemon from starting.
+//! A container keeps its bind mounts when their sources are moved, hidden or deleted. Each mounted file is compared with the one that the
+//! data directory has in its place. A mount that does not tell counts as unchanged, because a finding keeps the daemon from starting.
 
+mod bundle;
 mod mount_table;
 
 use std::{
@@ -14,15 +14,15 @@ use std::{
 
 use rcon_oci::shim::RunDirectory;
 use rcon_types::ContainerId;
-use serde::Deserialize;
 
 use crate::{
     paths::{ContainerPaths, containers},
     summary::Summary,
     unrecorded::names,
-    volume::is_empty,
+    volume::{is_empty, is_mount_point},
 };
-use mount_table::{MountTable, Mounted};
+use bundle::{Bundle, Source, data_of};
+use mount_table::{MountTable, Mounted, mount_points_in};
 
 /// A file or directory that is not the one which a running container uses.
 #[derive(Debug, Clone)]
@@ -31,6 +31,8 @@ pub struct ReplacedFile {
     pub container: String,
     /// Relative to the data directory. It may not exist.
     pub path: PathBuf,
+    /// Whether the original was deleted.
+    pub is_original_deleted: bool,
 }
 
 /// Changes nothing. The iterator blocks, and may hang on a file system that a container has mounted.
@@ -43,92 +45,75 @@ fn replaced_files_of(id: ContainerId, data_dir: &Path, run_dir: &Path) -> Option
     let table = MountTable::of(&RunDirectory::of_container(run_dir, &id.to_string()))?;
     let paths = ContainerPaths::new(data_dir, id);
     let bundle: Bundle = serde_json::from_slice(&fs::read(paths.specification()).ok()?).ok()?;
-    // The setting may have changed since. The root is `containers/ID/merged` in it.
-    let data_dir_at_start = bundle.root.path.ancestors().nth(3)?;
-    let (container, volumes) = match Summary::read(&paths) {
-        Some(summary) => (summary.name.to_string(), summary.volumes.iter().map(ToString::to_string).collect()),
-        // Release 4c19c85 wrote no summary.
-        None => (id.to_string(), names(&data_dir.join("volumes")).unwrap_or_default()),
-    };
-    let replaced = bundle.mounts.iter().filter_map(|mount| {
-        let source = mount.source.strip_prefix(data_dir_at_start).ok()?;
-        let mounted = table.at(&mount.destination)?;
-        let path = origin(source.to_str()?, &mounted.root, &volumes)?;
-        is_replaced(&mounted, &data_dir.join(&path)).then(|| ReplacedFile { container: container.clone(), path })
+    let summary = Summary::read(&paths);
+    let container = summary.as_ref().map_or_else(|| id.to_string(), |known| known.name.to_string());
+    let volumes: Option<Vec<&str>> = summary.as_ref().map(|known| known.volumes.iter().map(|name| name.as_str()).collect());
+    let replaced = bundle.sources(volumes.as_deref()).into_iter().filter_map(|(destination, source)| {
+        let mounted = table.at(Path::new(destination))?;
+        let path = match source {
+            Source::Hostname(path) => {
+                (mounted.root.contains(&id.to_string()) && is_replaced(&mounted, &data_dir.join(&path))).then_some(path)?
+            }
+            Source::Volume(path) => is_volume_replaced(&mounted, &data_dir.join(&path)).then_some(path)?,
+            Source::VolumeOrSubpath(path) => {
+                let path = path.or_else(|| data_named_in(&mounted.root, data_dir))?;
+                path.join(replaced_part(&mounted, &data_dir.join(&path))?).components().collect()
+            }
+        };
+        Some(ReplacedFile { container: container.clone(), path, is_original_deleted: mounted.is_deleted })
     });
     Some(replaced.collect())
 }
 
-/// The path in the data directory that a mount must show. `source` is relative to that directory, and `root` is from the mount table.
-///
-/// `root` follows renames, as to `db.old` or `_data.old`. It has another name if a driver or a replica provides the volume. Those are not compared.
-fn origin(source: &str, root: &str, volumes: &[String]) -> Option<PathBuf> {
-    let root: Vec<&str> = root.split('/').collect();
-    match source.split('/').collect::<Vec<_>>()[..] {
-        ["containers", id, .., "hostname"] if root.contains(&id) => Some(source.into()),
-        ["volumes", name, "_data"] if volumes.iter().any(|own| own == name) && root.last()?.starts_with("_data") => Some(source.into()),
-        // A subpath, or a volume with remapped owners. Only the root tells which volume it is.
-        ["containers", _, "subpaths", _] => {
-            let (name, subpath) = (1..root.len()).filter(|&at| root[at].starts_with("_data")).find_map(|at| {
-                let name = volumes.iter().filter(|name| root[at - 1].starts_with(*name)).max_by_key(|name| name.len())?;
-                Some((name, &root[at + 1..]))
-            })?;
-            Some(["volumes", name, "_data"].iter().chain(subpath).collect())
-        }
-        _ => None,
-    }
+/// Leaves out the volumes of drivers and replicas, which may have been mounted anew. Their `data` is a mount point, or else empty.
+fn is_volume_replaced(mounted: &Mounted, data: &Path) -> bool {
+    let is_plain = subpaths(mounted, data).contains(&PathBuf::new()) || (!is_mount_point(data) && !is_empty(data).unwrap_or(true));
+    is_plain && is_replaced(mounted, data)
+}
+
+/// The mount's subpath, which may be empty, if `data` has another file there.
+fn replaced_part(mounted: &Mounted, data: &Path) -> Option<PathBuf> {
+    let subpath = subpaths(mounted, data).into_iter().find(|subpath| {
+        // An application may delete, or create anew, a subpath that another container has mounted.
+        let is_gone = subpath != Path::new("") && (mounted.is_deleted || !data.join(subpath).exists());
+        !is_gone && is_replaced(mounted, &data.join(subpath))
+    })?;
+    // The root misleads if the mount comes from a driver's volume, or from a mount point in the volume.
+    let mut others = splits(&mounted.root).map(|(_, rest)| data.join(rest)).chain(mount_points_in(data));
+    (!others.any(|path| is_same(mounted, &path).unwrap_or(false))).then_some(subpath)
+}
+
+/// What follows the volume's data in the mount's root, for each name in it that may be that directory.
+fn subpaths(mounted: &Mounted, data: &Path) -> Vec<PathBuf> {
+    let is_renamed = |name: &str, rest: &str| is_same(mounted, &data.with_file_name(name).join(rest)).unwrap_or(false);
+    splits(&mounted.root).filter(|(name, rest)| is_data(name) || is_renamed(name, rest)).map(|(_, rest)| rest.into()).collect()
+}
+
+/// The data of an existing volume whose name is in a mount's root.
+fn data_named_in(root: &str, data_dir: &Path) -> Option<PathBuf> {
+    splits(root).filter(|(_, rest)| is_data(rest)).map(|(name, _)| data_of(name)).find(|data| data_dir.join(data).exists())
+}
+
+/// Each name in an absolute path, with the rest of the path.
+fn splits(path: &str) -> impl Iterator<Item = (&str, &str)> {
+    let tails = path.match_indices('/').map(|(slash, _)| &path[slash + 1..]);
+    tails.map(|tail| tail.split_once('/').unwrap_or((tail, "")))
+}
+
+/// A mount's root follows renames, as to `_data.old`.
+fn is_data(name: &str) -> bool {
+    name.starts_with("_data")
 }
 
 fn is_replaced(mounted: &Mounted, current: &Path) -> bool {
-    // An application may delete, or create anew, a subpath that another container has mounted.
-    let is_subpath = !current.ends_with("_data") && !current.ends_with("hostname");
-    match fs::metadata(current) {
+    match is_same(mounted, current) {
         // The engine gives a lost volume an empty directory, and reports it.
-        Ok(_) if mounted.is_deleted && (is_subpath || is_empty(current).unwrap_or(false)) => false,
-        Ok(file) => (file.dev(), file.ino()) != (mounted.device, mounted.inode),
-        Err(error) => error.kind() == io::ErrorKind::NotFound && !mounted.is_deleted && !is_subpath,
+        Ok(false) if mounted.is_deleted => !is_empty(current).unwrap_or(false),
+        Ok(is_same) => !is_same,
+        Err(error) => error.kind() == io::ErrorKind::NotFound && !mounted.is_deleted,
     }
 }
 
-/// The fields of `config.json` that are needed here.
-#[derive(Deserialize)]
-struct Bundle {
-    root: BundleRoot,
-    mounts: Vec<BundleMount>,
-}
-
-#[derive(Deserialize)]
-struct BundleRoot {
-    path: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct BundleMount {
-    #[serde(default)]
-    source: PathBuf,
-    destination: PathBuf,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_hostname_and_plain_volumes_of_the_container_are_compared() {
-        for (source, root, expected) in [
-            ("containers/1/config/hostname", "/lib/containers/1/config/hostname", Some("containers/1/config/hostname")),
-            ("containers/1/hostname", "/etc/hostname", None),
-            ("volumes/db/_data", "/db.old/_data", Some("volumes/db/_data")),
-            ("volumes/db/_data", "/lib/volumes/db/_data.old", Some("volumes/db/_data")),
-            ("volumes/db/_data", "/live/db", None),
-            ("volumes/other/_data", "/lib/volumes/other/_data", None),
-            ("containers/1/subpaths/0", "/lib/volumes/db/_data", Some("volumes/db/_data")),
-            ("containers/1/subpaths/0", "/lib/volumes/db/_data/a/b", Some("volumes/db/_data/a/b")),
-            ("containers/1/subpaths/0", "/db.old/_data.old/a", Some("volumes/db/_data/a")),
-            ("containers/1/subpaths/0", "/export/a", None),
-            ("volumes", "/lib/volumes", None),
-        ] {
-            assert_eq!(origin(source, root, &["d".into(), "db".into()]), expected.map(PathBuf::from), "{source} {root}");
-        }
-    }
+fn is_same(mounted: &Mounted, path: &Path) -> io::Result<bool> {
+    fs::metadata(path).map(|file| (file.dev(), file.ino()) == (mounted.device, mounted.inode))
 }

@@ -1,6 +1,10 @@
 //! The mounts of a running container, read from `/proc`.
 
-use std::{collections::HashMap, fs, path::Path};
+use std::{
+    collections::HashMap,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use rcon_oci::shim::RunDirectory;
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, makedev, openat2, statx};
@@ -15,7 +19,7 @@ pub(super) struct MountTable {
 
 /// The file or directory at a mount point.
 pub(super) struct Mounted {
-    /// Its path within its file system, with the kernel's escapes.
+    /// Its path within its file system.
     pub(super) root: String,
     pub(super) is_deleted: bool,
     pub(super) device: u64,
@@ -58,9 +62,20 @@ impl MountTable {
     }
 }
 
+/// This process's mount points in a directory.
+pub(super) fn mount_points_in(directory: &Path) -> Vec<PathBuf> {
+    let (Ok(directory), Ok(table)) = (directory.canonicalize(), fs::read("/proc/self/mountinfo")) else { return Vec::new() };
+    let table = String::from_utf8_lossy(&table);
+    table.lines().filter_map(parse).map(|(_, mount)| PathBuf::from(mount.point)).filter(|point| point.starts_with(&directory)).collect()
+}
+
 fn parse(line: &str) -> Option<(u64, Mount)> {
     let [id, parent, _device, root, point, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-    Some((id.parse().ok()?, Mount { parent: parent.parse().ok()?, root: root.to_owned(), point: point.to_owned() }))
+    Some((id.parse().ok()?, Mount { parent: parent.parse().ok()?, root: unescape(root), point: unescape(point) }))
+}
+
+fn unescape(path: &str) -> String {
+    path.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", r"\")
 }
 
 #[cfg(test)]
@@ -69,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_line_gives_a_mount_with_its_parent() {
-        let mount = Mount { parent: 64, root: r"/my\040data/db/_data//deleted".into(), point: "/data".into() };
+        let mount = Mount { parent: 64, root: "/my data/db/_data//deleted".into(), point: "/data".into() };
         assert_eq!(parse(r"71 64 0:52 /my\040data/db/_data//deleted /data rw master:3 - tmpfs var rw"), Some((71, mount)));
         assert_eq!(parse("71 64 0:52 /"), None);
     }
