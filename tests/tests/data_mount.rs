@@ -375,12 +375,27 @@ fn a_subpath_is_checked_even_if_the_summary_does_not_tell_its_volume() {
 }
 
 #[test]
+fn a_subpath_without_a_summary_is_not_compared_with_another_volume() {
+    let Some(host) = Host::start() else { return };
+    host.start_daemon();
+    host.0.import_image("h1");
+    host.run("rconctl volume create db; mkdir -p docker/db/_data/part 'var/my data/volumes/db/_data/part'");
+    host.run("rconctl volume create -o type=none -o o=bind -o device=$PWD/docker/db/_data legacy");
+    let mount = "type=volume,src=legacy,dst=/data,volume-subpath=part";
+    host.run(&format!("rconctl run -d --name db --network none --mount {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+    host.wait_for_exit();
+    host.run("rm var/*/containers/*/summary.json");
+    assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+}
+
+#[test]
 fn an_outdated_copy_on_xfs_stays_refused_under_another_device_number() {
     let Some(host) = Host::start() else { return };
-    if host.shell("truncate -s 300M xfs.img; mkfs.xfs xfs.img; mkdir 'var/my data'; mount -o loop xfs.img disk").is_err() {
+    if host.shell("command -v mkfs.xfs && grep -w xfs /proc/filesystems").is_err() {
         return eprintln!("SKIPPED: this test needs XFS and mkfs.xfs");
     }
-    host.run("mkdir 'var/my data/volumes'; mount --bind disk 'var/my data/volumes'");
+    host.run("truncate -s 300M xfs.img; mkfs.xfs xfs.img; mount -o loop xfs.img disk");
+    host.run("mkdir -p 'var/my data/volumes'; mount --bind disk 'var/my data/volumes'");
     host.start_daemon();
     host.0.import_image("h1");
     host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
@@ -391,7 +406,7 @@ fn an_outdated_copy_on_xfs_stays_refused_under_another_device_number() {
     host.run("kill -KILL $(cat /run/rcond/shim/*/init.pid)");
     eventually("the container has ended", || host.shell("test -e /run/rcond/shim/*/exit.json"));
     // As after a reboot that finds the disks in another order.
-    host.run("sync -f disk; cp --sparse=always xfs.img same.img; umount 'var/my data/volumes'");
+    host.run("mount -o remount,ro disk; cp --sparse=always xfs.img same.img; umount 'var/my data/volumes'");
     host.run("mount -o loop,nouuid same.img 'var/my data/volumes'");
     host.assert_refused("lacks what containers wrote to the original");
 }
@@ -450,12 +465,12 @@ fn unusual_mounts_of_a_running_container_are_not_taken_for_a_move() {
         rconctl exec hiding sh -c 'mount -t tmpfs own /data && touch /data/name && mount --bind /data/name /etc/hostname'
         run first -v filled:/empty -v shared:/shared -v deleted:/deleted
         run second -v filled:/etc -v read:/read:ro --mount type=volume,src=site,dst=/site,volume-subpath=_data
-        rconctl exec first mkdir /shared/kept /shared/renewed /shared/mounted
+        rconctl exec first mkdir /shared/kept /shared/_data /shared/mounted
         mount --bind docker/same/_data 'var/my data/volumes/shared/_data/mounted'
         run mounted --mount type=volume,src=shared,dst=/part,volume-subpath=mounted
         run kept --mount type=volume,src=shared,dst=/part,volume-subpath=kept
-        run renewed --mount type=volume,src=shared,dst=/part,volume-subpath=renewed
-        rconctl exec first sh -c 'rmdir /shared/renewed && mkdir /shared/renewed'
+        run renewed --mount type=volume,src=shared,dst=/part,volume-subpath=_data
+        rconctl exec first sh -c 'rmdir /shared/_data && mkdir /shared/_data'
         kill $(cat rcond.pid)"
     ));
     host.wait_for_exit();

@@ -56,7 +56,7 @@ fn replaced_files_of(id: ContainerId, data_dir: &Path, run_dir: &Path) -> Option
             }
             Source::Volume(path) => is_volume_replaced(&mounted, &data_dir.join(&path)).then_some(path)?,
             Source::VolumeOrSubpath(path) => {
-                let path = path.or_else(|| data_named_in(&mounted.root, data_dir))?;
+                let path = path.or_else(|| guess_data(&mounted, data_dir))?;
                 path.join(replaced_part(&mounted, &data_dir.join(&path))?).components().collect()
             }
         };
@@ -73,14 +73,21 @@ fn is_volume_replaced(mounted: &Mounted, data: &Path) -> bool {
 
 /// The mount's subpath, which may be empty, if `data` has another file there.
 fn replaced_part(mounted: &Mounted, data: &Path) -> Option<PathBuf> {
-    let subpath = subpaths(mounted, data).into_iter().find(|subpath| {
-        // An application may delete, or create anew, a subpath that another container has mounted.
-        let is_gone = subpath != Path::new("") && (mounted.is_deleted || !data.join(subpath).exists());
-        !is_gone && is_replaced(mounted, &data.join(subpath))
-    })?;
+    let subpaths = subpaths(mounted, data);
+    // An application may delete, or create anew, a subpath that another container has mounted.
+    if mounted.is_deleted && subpaths != [PathBuf::new()] {
+        return None;
+    }
+    let is_present = |subpath: &Path| subpath == Path::new("") || data.join(subpath).exists();
+    let subpath = subpaths.into_iter().find(|subpath| is_present(subpath) && is_replaced(mounted, &data.join(subpath)))?;
     // The root misleads if the mount comes from a driver's volume, or from a mount point in the volume.
-    let mut others = splits(&mounted.root).map(|(_, rest)| data.join(rest)).chain(mount_points_in(data));
-    (!others.any(|path| is_same(mounted, &path).unwrap_or(false))).then_some(subpath)
+    (!contains(data, mounted)).then_some(subpath)
+}
+
+/// Whether the mounted file is in a volume's data, at an end of its root or at a mount point.
+fn contains(data: &Path, mounted: &Mounted) -> bool {
+    let mut paths = splits(&mounted.root).map(|(_, rest)| data.join(rest)).chain(mount_points_in(data));
+    paths.any(|path| is_same(mounted, &path).unwrap_or(false))
 }
 
 /// What follows the volume's data in the mount's root, for each name in it that may be that directory.
@@ -89,9 +96,11 @@ fn subpaths(mounted: &Mounted, data: &Path) -> Vec<PathBuf> {
     splits(&mounted.root).filter(|(name, rest)| is_data(name) || is_renamed(name, rest)).map(|(_, rest)| rest.into()).collect()
 }
 
-/// The data of an existing volume whose name is in a mount's root.
-fn data_named_in(root: &str, data_dir: &Path) -> Option<PathBuf> {
-    splits(root).filter(|(_, rest)| is_data(rest)).map(|(name, _)| data_of(name)).find(|data| data_dir.join(data).exists())
+/// The data of the volume whose name is in the mount's root, unless some volume has the mounted file.
+fn guess_data(mounted: &Mounted, data_dir: &Path) -> Option<PathBuf> {
+    let volumes = names(&data_dir.join("volumes")).ok()?;
+    let (name, _) = splits(&mounted.root).find(|(name, rest)| is_data(rest) && volumes.iter().any(|volume| volume == name))?;
+    (!volumes.iter().any(|volume| contains(&data_dir.join(data_of(volume)), mounted))).then(|| data_of(name))
 }
 
 /// Each name in an absolute path, with the rest of the path.
