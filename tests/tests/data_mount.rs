@@ -12,6 +12,8 @@ const MOUNT: &str = "mount --bind disk 'var/my data'";
 const UNMOUNT: &str = "umount --lazy 'var/my data'";
 const NO_RECORD: &str = "rm /var/lib/rcond-mounts/*";
 const RECORD_OF_OLD_DISK: &str = "cp old-records/* /var/lib/rcond-mounts";
+/// Makes the running containers look as if an older release had started them.
+const NO_SOURCES: &str = "rm -f /run/rcond/shim/*/mount-sources.json";
 
 /// Has the file systems `var` and `disk`.
 struct Host(Cluster);
@@ -21,6 +23,15 @@ impl Host {
         let host =
             Self(machine_can().then(|| Cluster::hosts_with(vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }]))?);
         host.run("for name in var disk; do mkdir $name; mount -t tmpfs $name $name; done");
+        Some(host)
+    }
+
+    fn with_fuse() -> Option<Self> {
+        let host = Self::start()?;
+        if !Path::new("/dev/fuse").exists() || host.shell("command -v rclone").is_err() {
+            eprintln!("SKIPPED: this test needs FUSE and rclone");
+            return None;
+        }
         Some(host)
     }
 
@@ -64,6 +75,20 @@ impl Host {
 
     fn wait_for_exit(&self) {
         eventually("the daemon has ended", || self.shell("test ! -e /proc/$(cat rcond.pid)"));
+    }
+
+    /// Runs the container `db` without its daemon. `prepare` runs first, in the directory of the volume `data`.
+    fn leave_running(&self, prepare: &str, arguments: &str) {
+        self.start_daemon();
+        self.0.import_image("h1");
+        self.run(&format!("rconctl volume create data; cd 'var/my data/volumes/data'; {prepare}"));
+        self.run(&format!("rconctl run -d --name db --network none {arguments}; kill $(cat rcond.pid)"));
+        self.wait_for_exit();
+    }
+
+    #[track_caller]
+    fn assert_db_is_adopted(&self) {
+        assert_eq!(self.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
     }
 
     fn volume(&self, arguments: &str) -> String {
@@ -329,7 +354,8 @@ fn a_restore_in_place_is_refused_until_the_containers_have_ended() {
 #[test]
 fn one_replaced_volume_is_refused_until_the_original_is_back() {
     let subpath = "-v other:/a --mount 'type=volume,src=data,dst=/data,volume-subpath=my part'";
-    for (mount, data_aside) in [("-v data:/data", "../old"), (subpath, "data/_data.old")] {
+    let cases = [("-v data:/data", "../old"), (subpath, "data/_data.old")];
+    for ((mount, data_aside), sources) in cases.into_iter().flat_map(|case| [(case, "true"), (case, NO_SOURCES)]) {
         let Some(host) = Host::start() else { return };
         let run = |line: &str| host.run(&format!("cd 'var/my data/volumes'; {line}"));
         let assert_refused = || host.assert_fails("/volumes/data` was moved or replaced, but running containers (db) still write");
@@ -340,6 +366,7 @@ fn one_replaced_volume_is_refused_until_the_original_is_back() {
         run("rconctl volume create data; mkdir 'data/_data/my part'");
         host.run(&format!("rconctl run -d --name db --network none {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
+        host.run(sources);
         for (directory, aside) in [("data", "../old"), ("data/_data", data_aside)] {
             run(&format!("mv {directory} {aside}; cp -a {aside} {directory}"));
             assert_refused();
@@ -351,8 +378,104 @@ fn one_replaced_volume_is_refused_until_the_original_is_back() {
         host.run("mount --bind disk 'var/my data/volumes/data/_data'");
         assert_refused();
         run("umount data/_data; rmdir data/_data; mv data/old data/_data");
-        assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+        host.assert_db_is_adopted();
     }
+}
+
+#[test]
+fn a_subpath_is_checked_wherever_its_original_was_moved() {
+    let Some(host) = Host::start() else { return };
+    let run = |line: &str| host.run(&format!("cd 'var/my data/volumes'; {line}"));
+    let assert_refused = || host.assert_fails("/volumes/data` was moved or replaced, but running containers (db) still write");
+    host.leave_running("mkdir _data/part", &format!("--mount type=volume,src=data,dst=/data,volume-subpath=part {IMAGE} sleep 1000"));
+    for directory in ["data/_data", "data/_data/part", "data"] {
+        run(&format!("mv {directory} ../old; cp -a ../old {directory}"));
+        assert_refused();
+        run(&format!("rm -r {directory}; mv ../old {directory}"));
+    }
+    run("mount --bind ../../../disk data/_data/part");
+    assert_refused();
+    run("umount data/_data/part");
+    host.assert_db_is_adopted();
+    // As an application may, under any name.
+    run("cd data/_data; mv part \"$(printf 'old\\377')\"; mkdir part");
+    host.assert_db_is_adopted();
+}
+
+#[test]
+fn a_container_that_has_changed_its_root_is_checked() {
+    let Some(host) = Host::start() else { return };
+    host.leave_running("true", &format!("-v data:/data {IMAGE} sh -c 'cp -aL /bin/sleep /data; exec chroot /data /sleep 1000'"));
+    eventually("the root is changed", || host.shell("test -e /proc/$(cat /run/rcond/shim/*/init.pid)/root/sleep"));
+    for directory in ["'var/my data'", "'var/my data/volumes'"] {
+        host.run(&format!("cp -ax {directory}/. disk; mount --bind disk {directory}"));
+        host.assert_fails("running containers (db) still write");
+        host.run(&format!("umount {directory}; find disk -mindepth 1 -delete"));
+    }
+    host.assert_db_is_adopted();
+    // A deleted volume is not a moved one.
+    for sources in ["true", NO_SOURCES] {
+        host.run(&format!("{sources}; rm -r 'var/my data/volumes/data/_data'"));
+        host.assert_db_is_adopted();
+    }
+}
+
+#[test]
+fn a_plain_copy_of_a_mounted_volume_is_refused() {
+    let Some(host) = Host::start() else { return };
+    let create = "rconctl volume create -o type=tmpfs -o device=tmpfs memory";
+    host.leave_running(create, &format!("-v memory:/data {IMAGE} sh -c 'touch /data/file; exec sleep 1000'"));
+    eventually("the volume has a file", || host.shell("test -e 'var/my data/volumes/memory/_data/file'"));
+    host.run("cp -a 'var/my data/volumes/.' disk; mount --bind disk 'var/my data/volumes'");
+    for sources in ["true", NO_SOURCES] {
+        host.run(sources);
+        host.assert_fails("/volumes/memory` was moved or replaced");
+    }
+    host.run("umount 'var/my data/volumes'");
+    host.assert_db_is_adopted();
+}
+
+#[test]
+fn an_application_may_rearrange_a_volume_with_an_inner_mount() {
+    for (subpath, change) in [("kept", "mv kept old; ln -s up/inner kept"), ("up/inner", "mv up old; mkdir -p up/inner")] {
+        let Some(host) = Host::start() else { return };
+        let prepare = "mkdir -p _data/kept _data/up/inner; mount -t tmpfs inner _data/up/inner";
+        host.leave_running(prepare, &format!("--mount type=volume,src=data,dst=/data,volume-subpath={subpath} {IMAGE} sleep 1000"));
+        host.run(&format!("cd 'var/my data/volumes/data/_data'; {change}"));
+        host.assert_db_is_adopted();
+    }
+}
+
+#[test]
+fn the_own_disk_of_a_volume_must_stay_while_a_container_uses_it() {
+    let Some(host) = Host::start() else { return };
+    let data = "'var/my data/volumes/data/_data'";
+    host.leave_running("mount --bind ../../../../disk _data", &format!("-v data:/data {IMAGE} sleep 1000"));
+    for change in ["umount", "mount -t tmpfs larger"] {
+        host.run(&format!("{change} {data}"));
+        host.assert_fails("/volumes/data` was moved or replaced");
+    }
+    host.run(&format!("umount {data}; mount --bind disk {data}"));
+    host.assert_db_is_adopted();
+}
+
+#[test]
+fn a_share_that_was_mounted_again_after_its_server_ended_is_not_taken_for_a_move() {
+    let Some(host) = Host::with_fuse() else { return };
+    let data = "'var/my data/volumes/data/_data'";
+    let mount = || {
+        host.run(&format!("HOME=$PWD rclone mount remote {data} > /dev/null 2>&1 & echo $! > rclone.pid"));
+        eventually("the share is mounted", || host.shell(&format!("test -d {data}/files")));
+    };
+    host.run("mkdir -p remote/files");
+    host.volume("create data");
+    mount();
+    host.leave_running("true", &format!("-v data:/data {IMAGE} sleep 1000"));
+    host.run("kill -KILL $(cat rclone.pid)");
+    eventually("the server has ended", || host.shell("test ! -e /proc/$(cat rclone.pid)"));
+    host.run(&format!("umount {data}"));
+    mount();
+    host.assert_db_is_adopted();
 }
 
 #[test]
@@ -366,11 +489,11 @@ fn a_subpath_is_checked_even_if_the_summary_does_not_tell_its_volume() {
         let mounts = format!("{mounts} --mount type=volume,src=data,dst=/data,volume-subpath=part");
         host.run(&format!("rconctl run -d --name db --network none {mounts} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
-        host.run(afterwards);
+        host.run(&format!("{NO_SOURCES}; {afterwards}"));
         host.run("cp -a 'var/my data/volumes/data/.' disk; mount --bind disk 'var/my data/volumes/data'");
         host.assert_fails("/volumes/data` was moved or replaced");
         host.run("umount 'var/my data/volumes/data'");
-        assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+        host.assert_db_is_adopted();
     }
 }
 
@@ -384,8 +507,9 @@ fn a_subpath_without_a_summary_is_not_compared_with_another_volume() {
     let mount = "type=volume,src=legacy,dst=/data,volume-subpath=part";
     host.run(&format!("rconctl run -d --name db --network none --mount {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
     host.wait_for_exit();
-    host.run("rm var/*/containers/*/summary.json");
-    assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+    host.assert_db_is_adopted();
+    host.run(&format!("{NO_SOURCES}; rm var/*/containers/*/summary.json"));
+    host.assert_db_is_adopted();
 }
 
 #[test]
@@ -413,10 +537,7 @@ fn an_outdated_copy_on_xfs_stays_refused_under_another_device_number() {
 
 #[test]
 fn a_hung_mount_of_a_running_container_does_not_block_the_start() {
-    let Some(host) = Host::start() else { return };
-    if !Path::new("/dev/fuse").exists() || host.shell("command -v rclone").is_err() {
-        return eprintln!("SKIPPED: a hung file system needs FUSE and rclone");
-    }
+    let Some(host) = Host::with_fuse() else { return };
     host.start_daemon();
     host.0.import_image("h1");
     host.run("mkdir -p remote/cache share; HOME=$PWD rclone mount --attr-timeout 0 remote share > /dev/null 2>&1 & echo $! > rclone.pid");
@@ -425,6 +546,8 @@ fn a_hung_mount_of_a_running_container_does_not_block_the_start() {
     host.run("kill $(cat rcond.pid)");
     host.wait_for_exit();
     host.run("kill -STOP $(cat rclone.pid)");
+    host.until_exit("! grep 'not all containers were checked' rcond.log && kill $(cat rcond.pid)");
+    host.run(NO_SOURCES);
     host.start_daemon();
     let log = host.run("kill -CONT $(cat rclone.pid); cat rcond.log");
     assert!(log.contains("not all containers were checked"), "{log}");
@@ -442,7 +565,7 @@ fn a_move_together_with_an_upgrade_is_refused_while_containers_run() {
             host.run(&format!("cp -ax {directory}/. disk; mount --bind disk {directory}"));
             host.assert_fails("still write to the original");
             host.run(&format!("umount {directory}"));
-            assert_eq!(host.until_exit("rconctl ps --format '{{.Names}}'; kill $(cat rcond.pid)"), "db");
+            host.assert_db_is_adopted();
         }
     }
 }
@@ -477,6 +600,8 @@ fn unusual_mounts_of_a_running_container_are_not_taken_for_a_move() {
     host.run("cd 'var/my data/volumes'; rmdir deleted/_data; mv read ../old; cp -a ../old read");
     assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
     // The engine has made an empty directory for the deleted volume.
+    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
+    host.run(NO_SOURCES);
     assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
 }
 

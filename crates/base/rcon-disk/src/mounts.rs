@@ -28,7 +28,9 @@ pub fn parse(table: &str) -> Vec<Mount> {
     lines.filter_map(|mut fields| Some(Mount { source: fields.next()?, point: fields.next()?.into(), kind: fields.next()? })).collect()
 }
 
-fn unescape(field: &str) -> String {
+/// Decodes a field of a mount table, also of `mountinfo`.
+#[must_use]
+pub fn unescape(field: &str) -> String {
     field.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", "\\")
 }
 

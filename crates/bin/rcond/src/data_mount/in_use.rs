@@ -57,7 +57,7 @@ pub fn refuse_outdated_copy(data_dir: &Path, run_dir: &Path) -> anyhow::Result<(
 fn find_with_deadline(data_dir: &Path, run_dir: &Path) -> anyhow::Result<Vec<ReplacedFile>> {
     let (data_dir, run_dir) = (data_dir.to_owned(), run_dir.to_owned());
     let (sender, receiver) = mpsc::sync_channel(0);
-    thread::Builder::new().spawn(move || find_replaced_files(&data_dir, &run_dir).try_for_each(|file| sender.send(file)))?;
+    thread::Builder::new().spawn(move || find_replaced_files(&data_dir, &run_dir, |file| drop(sender.send(file))))?;
     let mut found = Vec::new();
     loop {
         match receiver.recv_timeout(DEADLINE) {

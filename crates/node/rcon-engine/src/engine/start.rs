@@ -26,7 +26,7 @@ use crate::{
     engine::{
         Engine, Inner, blocking,
         container::Container,
-        mounts::runtime_mounts,
+        mounts::{mount_sources, runtime_mounts},
         now_ms,
         streams::{stream_set, window},
         volumes::Volumes,
@@ -273,6 +273,7 @@ impl Preparation {
         specification.env.splice(0..0, told);
         specification.init = init;
         specification.mounts = runtime_mounts(&mounts, paths, &volumes, remap.as_ref())?;
+        mount_sources(record.id, paths, &mounts, &specification.mounts, &volumes).write(&run)?;
         layout::fit_etc_files(&mut specification);
         docker_layout::warn_if_failed(record.id, docker_layout::link_etc_files(paths, &mut specification.etc_files));
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use rcon_types::VolumeName;
 use serde::Deserialize;
+
+use super::data_of;
 
 /// The fields that are needed here.
 #[derive(Deserialize)]
@@ -39,15 +42,16 @@ pub(super) enum Source {
 impl Bundle {
     /// The hostname and the writable volumes, with their destinations. `volumes` has the name of each volume mount, in the order of the
     /// destinations. It is unknown for a container of release 4c19c85.
-    pub(super) fn sources(&self, volumes: Option<&[&str]>) -> Vec<(&str, Source)> {
+    pub(super) fn sources(&self, volumes: Option<&[VolumeName]>) -> Vec<(String, Source)> {
         // The setting may have changed since. The root is `containers/ID/merged` in it.
         let Some(data_dir) = self.root.path.ancestors().nth(3) else { return Vec::new() };
+        let is_own = |name: &str| volumes.is_none_or(|own| own.iter().any(|volume| volume.as_str() == name));
         let (mut sources, mut volume_mounts) = (Vec::new(), Vec::new());
         for mount in &self.mounts {
             let source = mount.source.strip_prefix(data_dir).ok().and_then(Path::to_str).unwrap_or_default();
             match source.split('/').collect::<Vec<_>>()[..] {
-                ["containers", _, .., "hostname"] => sources.push((mount.destination.as_str(), Source::Hostname(source.into()))),
-                ["volumes", name, "_data"] if volumes.is_none_or(|own| own.contains(&name)) => volume_mounts.push((mount, Some(name))),
+                ["containers", _, .., "hostname"] => sources.push((mount.destination.clone(), Source::Hostname(source.into()))),
+                ["volumes", name, "_data"] if is_own(name) => volume_mounts.push((mount, Some(source))),
                 ["containers", _, "subpaths", _] => volume_mounts.push((mount, None)),
                 _ => {}
             }
@@ -55,20 +59,15 @@ impl Bundle {
         volume_mounts.sort_by_key(|(mount, _)| &mount.destination);
         let in_order = volumes.filter(|own| own.len() == volume_mounts.len());
         let writable = volume_mounts.iter().enumerate().filter(|(_, (mount, _))| !mount.options.iter().any(|option| option == "ro"));
-        sources.extend(writable.map(|(index, (mount, name))| {
-            let source = match name {
-                Some(name) => Source::Volume(data_of(name)),
-                None => Source::VolumeOrSubpath(in_order.map(|names| data_of(names[index]))),
+        sources.extend(writable.map(|(index, (mount, data))| {
+            let source = match data {
+                Some(data) => Source::Volume(data.into()),
+                None => Source::VolumeOrSubpath(in_order.map(|names| data_of(&names[index]))),
             };
-            (mount.destination.as_str(), source)
+            (mount.destination.clone(), source)
         }));
         sources
     }
-}
-
-/// Relative to the data directory.
-pub(super) fn data_of(volume: &str) -> PathBuf {
-    Path::new("volumes").join(volume).join("_data")
 }
 
 #[cfg(test)]
@@ -89,11 +88,11 @@ mod tests {
             { "destination": "/e", "source": "/docker/volumes/whole/_data" },
         ]);
         let bundle: Bundle = serde_json::from_value(json!({ "root": { "path": "/d/containers/1/merged" }, "mounts": mounts })).unwrap();
-        let hostname = || ("/etc/hostname", Source::Hostname("containers/1/config/hostname".into()));
-        let whole = || ("/a", Source::Volume("volumes/whole/_data".into()));
-        let part = ("/z", Source::VolumeOrSubpath(Some("volumes/part/_data".into())));
-        assert_eq!(bundle.sources(Some(&["whole", "read", "part"])), [hostname(), whole(), part]);
-        let bound = ("/c", Source::Volume("volumes/bound/_data".into()));
-        assert_eq!(bundle.sources(None), [hostname(), whole(), bound, ("/z", Source::VolumeOrSubpath(None))]);
+        let hostname = || ("/etc/hostname".into(), Source::Hostname("containers/1/config/hostname".into()));
+        let whole = || ("/a".into(), Source::Volume("volumes/whole/_data".into()));
+        let part = ("/z".into(), Source::VolumeOrSubpath(Some("volumes/part/_data".into())));
+        assert_eq!(bundle.sources(Some(&["whole", "read", "part"].map(|name| name.parse().unwrap()))), [hostname(), whole(), part]);
+        let bound = ("/c".into(), Source::Volume("volumes/bound/_data".into()));
+        assert_eq!(bundle.sources(None), [hostname(), whole(), bound, ("/z".into(), Source::VolumeOrSubpath(None))]);
     }
 }

@@ -3,16 +3,21 @@
 use std::{
     collections::HashMap,
     fs,
+    io::Read,
+    os::fd::OwnedFd,
     path::{Path, PathBuf},
+    thread,
 };
 
+use nix::sched::{CloneFlags, setns, unshare};
+use rcon_disk::mounts::unescape;
 use rcon_oci::shim::RunDirectory;
-use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, makedev, openat2, statx};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, fstatfs, openat, openat2, statx};
 
-use crate::shim::is_running;
+use super::file_id::FileId;
 
 pub(super) struct MountTable {
-    /// The root directory of the container's first process.
+    /// The container's root directory.
     root: fs::File,
     by_id: HashMap<u64, Mount>,
 }
@@ -22,32 +27,40 @@ pub(super) struct Mounted {
     /// Its path within its file system.
     pub(super) root: String,
     pub(super) is_deleted: bool,
-    pub(super) device: u64,
-    pub(super) inode: u64,
+    pub(super) file: FileId,
+    file_system: String,
+    handle: OwnedFd,
 }
 
 /// A line of proc_pid_mountinfo(5).
 #[derive(Debug, PartialEq, Eq)]
 struct Mount {
     parent: u64,
+    /// Its device number, which all subvolumes of btrfs share.
+    file_system: String,
     root: String,
     point: String,
 }
 
 impl MountTable {
-    /// `None` unless the container is running.
+    /// The container must be running, or its process id may be another's.
     pub(super) fn of(run: &RunDirectory) -> Option<Self> {
-        let pid: u32 = fs::read_to_string(is_running(run).then(|| run.init_pid_file())?).ok()?.trim().parse().ok()?;
-        let root = fs::File::open(format!("/proc/{pid}/root")).ok()?;
-        let table = fs::read(format!("/proc/{pid}/mountinfo")).ok()?;
-        Some(Self { root, by_id: String::from_utf8_lossy(&table).lines().filter_map(parse).collect() })
+        let pid: u32 = fs::read_to_string(run.init_pid_file()).ok()?.trim().parse().ok()?;
+        let (proc, namespace) = (fs::File::open("/proc").ok()?, fs::File::open(format!("/proc/{pid}/ns/mnt")).ok()?);
+        // From within the namespace, because the process may have changed its root, and then sees only the mounts below that.
+        let look = move || {
+            unshare(CloneFlags::CLONE_FS).and_then(|()| setns(namespace, CloneFlags::CLONE_NEWNS)).ok()?;
+            let table = openat(proc, "thread-self/mountinfo", OFlags::CLOEXEC, Mode::empty()).ok()?;
+            Some(Self { root: fs::File::open("/").ok()?, by_id: read(table.into())? })
+        };
+        thread::Builder::new().spawn(look).ok()?.join().ok()?
     }
 
     /// `None` if nothing is mounted there, or if one mount hides another, as a privileged container can arrange.
     pub(super) fn at(&self, destination: &Path) -> Option<Mounted> {
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
         let handle = openat2(&self.root, destination, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve).ok()?;
-        let file = statx(handle, "", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::INO | StatxFlags::MNT_ID).ok()?;
+        let file = statx(&handle, "", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::INO | StatxFlags::MNT_ID).ok()?;
         let mount = self.by_id.get(&file.stx_mnt_id).filter(|_| file.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))?;
         if self.by_id.get(&mount.parent).is_some_and(|parent| parent.point == mount.point) {
             return None;
@@ -56,26 +69,47 @@ impl MountTable {
         Some(Mounted {
             root: deleted.unwrap_or(&mount.root).to_owned(),
             is_deleted: deleted.is_some(),
-            device: makedev(file.stx_dev_major, file.stx_dev_minor),
-            inode: file.stx_ino,
+            file: FileId::from(&file),
+            file_system: mount.file_system.clone(),
+            handle,
         })
     }
 }
 
-/// This process's mount points in a directory.
-pub(super) fn mount_points_in(directory: &Path) -> Vec<PathBuf> {
-    let (Ok(directory), Ok(table)) = (directory.canonicalize(), fs::read("/proc/self/mountinfo")) else { return Vec::new() };
-    let table = String::from_utf8_lossy(&table);
-    table.lines().filter_map(parse).map(|(_, mount)| PathBuf::from(mount.point)).filter(|point| point.starts_with(&directory)).collect()
+impl Mounted {
+    /// Whether its file system answers with errors, as after the end of a FUSE server. May hang.
+    pub(super) fn is_disconnected(&self) -> bool {
+        fstatfs(&self.handle).is_err()
+    }
+
+    /// Whether the file has left a volume, or is hidden by `visible`, the id of the mount that its subpath now leads to.
+    pub(super) fn is_out_of(&self, volume: &Path, visible: u64) -> Option<bool> {
+        let volume = volume.canonicalize().ok()?;
+        let own = statx(CWD, &volume, AtFlags::empty(), StatxFlags::MNT_ID).ok()?.stx_mnt_id;
+        let volume = PathBuf::from(&*volume.to_string_lossy());
+        // By path, so that renames within the volume do not matter.
+        let has_file = |mount: &Mount| {
+            let root = Path::new(&mount.root).join(volume.strip_prefix(&mount.point).unwrap_or(Path::new("")));
+            mount.file_system == self.file_system && Path::new(&self.root).starts_with(root)
+        };
+        let table = read(fs::File::open("/proc/self/mountinfo").ok()?)?;
+        let mut inner = table.values().filter(|mount| Path::new(&mount.point).starts_with(&volume) && Path::new(&mount.point) != volume);
+        Some(!(has_file(table.get(&visible)?) || (visible == own && inner.any(has_file))))
+    }
+}
+
+fn read(mut table: fs::File) -> Option<HashMap<u64, Mount>> {
+    let mut bytes = Vec::new();
+    table.read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).lines().filter_map(parse).collect())
 }
 
 fn parse(line: &str) -> Option<(u64, Mount)> {
-    let [id, parent, _device, root, point, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-    Some((id.parse().ok()?, Mount { parent: parent.parse().ok()?, root: unescape(root), point: unescape(point) }))
-}
-
-fn unescape(path: &str) -> String {
-    path.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", r"\")
+    let [id, parent, device, root, point, ..] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    Some((
+        id.parse().ok()?,
+        Mount { parent: parent.parse().ok()?, file_system: device.to_owned(), root: unescape(root), point: unescape(point) },
+    ))
 }
 
 #[cfg(test)]
@@ -84,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_line_gives_a_mount_with_its_parent() {
-        let mount = Mount { parent: 64, root: "/my data/db/_data//deleted".into(), point: "/data".into() };
+        let mount = Mount { parent: 64, file_system: "0:52".into(), root: "/my data/db/_data//deleted".into(), point: "/data".into() };
         assert_eq!(parse(r"71 64 0:52 /my\040data/db/_data//deleted /data rw master:3 - tmpfs var rw"), Some((71, mount)));
         assert_eq!(parse("71 64 0:52 /"), None);
     }
