@@ -403,6 +403,71 @@ fn a_subpath_is_checked_wherever_its_original_was_moved() {
 }
 
 #[test]
+fn a_subpath_through_a_symbolic_link_is_checked() {
+    let Some(host) = Host::start() else { return };
+    let mount = "type=volume,src=data,dst=/data,volume-subpath=current";
+    host.leave_running("mkdir _data/v1; ln -s v1 _data/current", &format!("--mount {mount} {IMAGE} sleep 1000"));
+    host.assert_db_is_adopted();
+    host.run("cd 'var/my data/volumes/data'; mv _data/v1 old; cp -a old _data/v1");
+    host.assert_fails("/volumes/data` was moved or replaced");
+}
+
+#[test]
+fn data_that_is_older_than_a_running_container_is_refused() {
+    let Some(host) = Host::start() else { return };
+    host.leave_running("cp -ax ../../. ../../../../disk", &format!("-v data:/data {IMAGE} sleep 1000"));
+    host.run("mv 'var/my data' var/aside");
+    host.assert_fails("my data/` was moved or replaced");
+    host.run("cp -a disk 'var/my data'");
+    host.assert_fails("my data/` was moved or replaced");
+    host.run("rm -r 'var/my data'; mv var/aside 'var/my data'");
+    host.assert_db_is_adopted();
+}
+
+#[test]
+fn a_snapshot_in_the_place_of_a_deleted_subvolume_is_refused() {
+    let Some(host) = Host::start() else { return };
+    if host.shell("command -v mkfs.btrfs && grep -w btrfs /proc/filesystems").is_err() {
+        return eprintln!("SKIPPED: this test needs btrfs and mkfs.btrfs");
+    }
+    host.run(
+        "truncate -s 128M btrfs.img; mkfs.btrfs btrfs.img; mkdir -p 'var/my data/volumes'; mount -o loop btrfs.img 'var/my data/volumes'",
+    );
+    host.leave_running("rmdir _data; btrfs subvolume create _data; touch _data/file", &format!("-v data:/data {IMAGE} sleep 1000"));
+    host.assert_db_is_adopted();
+    // Each snapshot gets the lowest free device number, so one gets that of the deleted subvolume, unless another test is quicker.
+    host.run(
+        "cd 'var/my data/volumes/data'; device=$(stat -c %d _data)
+        btrfs subvolume snapshot -r _data saved; btrfs subvolume delete _data
+        for try in $(seq 200); do
+            btrfs subvolume snapshot saved $try
+            if test $(stat -c %d $try) -ge $device; then break; fi
+        done
+        mv $try _data",
+    );
+    host.assert_fails("/volumes/data` was moved or replaced");
+}
+
+#[test]
+fn a_daemon_in_a_new_mount_namespace_does_not_write_below_the_mounts_that_it_has_lost() {
+    let Some(host) = Host::start() else { return };
+    let daemon = format!("unshare --mount --propagation slave {DAEMON}");
+    let copy = "rconctl cp file db:/file";
+    let share = format!("rconctl run --rm --network none -v memory:/data {IMAGE} touch /data/file");
+    host.start_program(&daemon);
+    host.0.import_image("h1");
+    host.run("rconctl volume create -o type=tmpfs -o device=tmpfs memory; touch file");
+    host.run(&format!("rconctl run -d --name db --network none -v memory:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+    host.wait_for_exit();
+    host.start_program(&daemon);
+    for command in [copy, "rconctl export -o db.tar db", &share] {
+        let error = host.run(&format!("! {command} 2>&1"));
+        assert!(error.contains("that running containers (db) use") && error.contains("start them again"), "{error}");
+    }
+    host.run(&format!("rconctl stop -t 0 db; rconctl start db; {copy}; {share}; rconctl exec db cat /file /data/file"));
+}
+
+#[test]
 fn a_container_that_has_changed_its_root_is_checked() {
     let Some(host) = Host::start() else { return };
     host.leave_running("true", &format!("-v data:/data {IMAGE} sh -c 'cp -aL /bin/sleep /data; exec chroot /data /sleep 1000'"));

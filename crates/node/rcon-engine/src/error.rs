@@ -203,6 +203,14 @@ pub enum EngineError {
         /// Names of the containers.
         users: Vec<String>,
     },
+    /// Running containers have a mount that the daemon has lost: it is in a new mount namespace, or its data was mounted anew.
+    #[error("rcond no longer sees the mount at `{}` that running containers ({}) use", path.display(), users.join(", "))]
+    MountLost {
+        /// The mount point.
+        path: PathBuf,
+        /// Names of the containers.
+        users: Vec<String>,
+    },
     /// Only an empty volume can be filled.
     #[error("volume `{0}` is not empty")]
     VolumeHasFiles(String),
@@ -323,6 +331,7 @@ impl EngineError {
             | Self::Running(_)
             | Self::Paused(_)
             | Self::VolumeInUse { .. }
+            | Self::MountLost { .. }
             | Self::VolumeHasFiles(_)
             | Self::VolumeUsedSince(_)
             | Self::Plugin { .. }
@@ -392,6 +401,8 @@ impl EngineError {
             Self::Image(ImageError::InUse { users, .. }) if !are_names(users) => SET_ASIDE.into(),
             Self::VolumeInUse { users, .. } if !are_names(users) => format!("wait for any backup or creation to end; {SET_ASIDE}"),
             Self::VolumeInUse { users, .. } => format!("remove the containers first: `rconctl rm {}`", users.join(" ")),
+            Self::MountLost { .. } => "stop all of these containers, and start them again; \
+                rcond loses mounts if it restarts in a new mount namespace, or if its data is mounted anew".into(),
             Self::VolumeUsedSince(_) => "try again while no container uses it".into(),
             Self::VolumeHasFiles(_) => "give the name of a new volume".into(),
             Self::UnknownDriver(_) => {

@@ -9,7 +9,7 @@ use std::{
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use rcon_image::act_as_root_of;
 use rustix::{
-    fs::{Mode, OFlags, open},
+    fs::{AtFlags, CWD, Mode, OFlags, StatxAttributes, StatxFlags, open, statx},
     thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities},
 };
 
@@ -167,6 +167,12 @@ fn options(lowers: &[&Path], upper: &Path, work: &Path, more: &[u8]) -> Vec<u8> 
     let lowers: Vec<&[u8]> = lowers.iter().map(|path| path.as_os_str().as_bytes()).collect();
     let [upper, work] = [upper, work].map(|path| path.as_os_str().as_bytes());
     [b"lowerdir=", &lowers.join(&b':')[..], b",upperdir=", upper, b",workdir=", work, PLAIN, more].concat()
+}
+
+/// Whether a directory is certainly no mount point. The mount table would also list a mount that another one hides. Blocks.
+pub(crate) fn lacks_mount(dir: &Path) -> bool {
+    let found = statx(CWD, dir, AtFlags::STATX_DONT_SYNC, StatxFlags::empty());
+    found.is_ok_and(|found| (found.stx_attributes_mask - found.stx_attributes).contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// Takes all mounts off a directory, and says whether there was any; none, or no directory, is no error.

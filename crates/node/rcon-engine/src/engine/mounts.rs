@@ -24,6 +24,7 @@ use crate::{
     idmapped::{Remap, Tree},
     limits::{BIND_READ, VOLUME_PATIENCE},
     mounts::{MountPlan, MountPoint, MountPointSource, MountWishes, parse_volumes_from},
+    overlay::lacks_mount,
     paths::ContainerPaths,
     private_mounts::with_private_mounts,
     record::ContainerRecord,
@@ -211,9 +212,28 @@ impl Inner {
         if mounted_for.is_empty() {
             let name = &volume.record.name;
             Driver::of(&volume.record)?.mount(name, &self.volumes.paths.data(name)).await?;
+        } else if is_elsewhere(volume) {
+            self.check_mount(self.volumes.paths.data(&volume.record.name), mounted_for.iter().copied().collect()).await?;
         }
         mounted_for.insert(holder);
         Ok(())
+    }
+
+    /// Fails unless this daemon has the root of a running container, and the mounts of its volumes among `points`.
+    pub(super) async fn check_mounts(&self, id: ContainerId, points: &[MountPoint]) -> Result<(), EngineError> {
+        self.check_mount(self.paths(id).merged(), vec![id]).await?;
+        for name in points.iter().filter_map(MountPoint::volume) {
+            if self.volumes.table.get(name).is_some_and(|volume| is_elsewhere(&volume)) {
+                self.check_mount(self.volumes.paths.data(name), vec![id]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Without the mount, writes would go to the directory below it, which its `users` never see.
+    async fn check_mount(&self, path: PathBuf, users: Vec<ContainerId>) -> Result<(), EngineError> {
+        let lost = blocking(move || Ok(lacks_mount(&path).then_some(path))).await?;
+        lost.map_or(Ok(()), |path| Err(EngineError::MountLost { path, users: self.names_of(users) }))
     }
 
     /// Notes the volumes of a container that runs since before this daemon.

@@ -66,6 +66,9 @@ impl Inner {
             resting = (container.record().state != ContainerState::Running).then_some(work);
         }
         let preparation = self.preparation(&container, sight)?;
+        if preparation.is_running {
+            self.check_mounts(id, &preparation.points).await?;
+        }
         if resting.is_some() && sight == Sight::Whole {
             let record = container.record();
             let mounted = self.mount_volumes(&record).await;

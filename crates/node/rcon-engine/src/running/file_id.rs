@@ -1,4 +1,5 @@
-//! What identifies a file for as long as it is mounted: meanwhile, neither its device number nor its inode number is reused.
+//! What identifies a file for as long as it is mounted: meanwhile, its device and inode numbers are not reused, except those of a
+//! deleted btrfs subvolume.
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 

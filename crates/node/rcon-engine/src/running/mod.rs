@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 
 use rcon_oci::shim::RunDirectory;
 use rcon_types::{ContainerId, VolumeName};
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
 use crate::{
-    paths::{ContainerPaths, containers},
+    overlay::lacks_mount,
+    paths::ContainerPaths,
     shim::is_running,
     summary::Summary,
     unrecorded::names,
@@ -37,7 +37,8 @@ pub struct ReplacedFile {
 
 /// Changes nothing. It may hang on a file system that a container has mounted, so it reports each file as soon as it is found.
 pub fn find_replaced_files(data_dir: &Path, run_dir: &Path, mut report: impl FnMut(ReplacedFile)) {
-    for id in names(&containers(data_dir)).unwrap_or_default().into_iter().filter_map(|name| name.parse::<ContainerId>().ok()) {
+    // Not those of the data directory, which may be older than they are.
+    for id in names(&run_dir.join("shim")).unwrap_or_default().into_iter().filter_map(|name| name.parse::<ContainerId>().ok()) {
         let run = RunDirectory::of_container(run_dir, &id.to_string());
         if !is_running(&run) {
             continue;
@@ -62,7 +63,5 @@ fn data_of(volume: &VolumeName) -> PathBuf {
 
 /// Whether a directory has files and is no mount point, unlike the `_data` of a driver's volume or of a replica.
 fn has_own_files(data: &Path) -> bool {
-    // The mount table would also list a mount that a copy hides.
-    let directory = statx(CWD, data, AtFlags::STATX_DONT_SYNC, StatxFlags::empty());
-    directory.is_ok_and(|directory| !directory.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)) && !is_empty(data).unwrap_or(true)
+    lacks_mount(data) && !is_empty(data).unwrap_or(true)
 }

@@ -9,7 +9,7 @@ use std::{
 
 use rcon_oci::shim::RunDirectory;
 use rcon_types::{ContainerId, VolumeName};
-use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, Statx, StatxFlags, open, openat2, statx};
+use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, Statx, StatxFlags, open, openat2, statvfs, statx};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     has_own_files,
     mount_table::{MountTable, Mounted},
 };
-use crate::{error::EngineError, paths::ContainerPaths};
+use crate::{error::EngineError, paths::ContainerPaths, volume::is_empty};
 
 const FILE: &str = "mount-sources.json";
 
@@ -31,7 +31,9 @@ struct Source {
     path: PathBuf,
     /// What was at that path.
     original: FileId,
-    /// The part of it that is mounted, if not all of it is.
+    /// Tells a deleted btrfs subvolume from the one that has got its device number.
+    file_system_id: Option<u64>,
+    /// The part of it that is mounted, if not all of it is. It had no symbolic links.
     subpath: Option<PathBuf>,
     /// The original, or that part.
     mount_root: FileId,
@@ -57,6 +59,7 @@ impl MountSources {
         let own = FileId::of(hostname).ok().map(|original| Source {
             path: ContainerPaths::new(Path::new(""), id).hostname(),
             original,
+            file_system_id: None,
             subpath: None,
             mount_root: original,
             destination: "/etc/hostname".to_owned(),
@@ -64,8 +67,17 @@ impl MountSources {
         });
         let volumes = volumes.filter_map(|VolumeMount { name, data, subpath, source, destination, is_managed }| {
             let (original, mount_root) = (FileId::of(&data).ok()?, FileId::of(source).ok()?);
-            let subpath = (mount_root != original).then(|| subpath.trim_start_matches('/').into());
-            Some(Source { path: data_of(name), original, subpath, mount_root, destination: destination.to_owned(), is_managed })
+            let subpath = (mount_root != original).then(|| resolve(&data, subpath)).flatten();
+            let file_system_id = if is_managed { None } else { file_system_id(&data) };
+            Some(Source {
+                path: data_of(name),
+                original,
+                file_system_id,
+                subpath,
+                mount_root,
+                destination: destination.to_owned(),
+                is_managed,
+            })
         });
         Self(own.into_iter().chain(volumes).collect())
     }
@@ -91,6 +103,9 @@ impl Source {
             return None;
         }
         if self.original.is_at(&current) {
+            if self.file_system_id.is_some_and(|original| file_system_id(&current).is_some_and(|id| id != original)) {
+                return (!is_empty(&current).ok()?).then(|| (self.path.clone(), true));
+            }
             return self.replaced_subpath(&current, run).map(|subpath| (self.path.join(subpath), false));
         }
         let mounted = self.mounted(run);
@@ -110,6 +125,17 @@ impl Source {
     fn mounted(&self, run: &RunDirectory) -> Option<Mounted> {
         MountTable::of(run)?.at(Path::new(&self.destination)).filter(|mounted| mounted.file == self.mount_root)
     }
+}
+
+fn file_system_id(path: &Path) -> Option<u64> {
+    statvfs(path).ok().map(|file_system| file_system.f_fsid)
+}
+
+fn resolve(volume: &Path, subpath: &str) -> Option<PathBuf> {
+    let volume = volume.canonicalize().ok()?;
+    let resolved = volume.join(subpath.trim_start_matches('/')).canonicalize().ok()?;
+    // JSON has only text.
+    resolved.strip_prefix(&volume).ok()?.to_str().map(PathBuf::from)
 }
 
 /// Any container with the volume can make a link in it.
