@@ -457,14 +457,16 @@ fn a_daemon_in_a_new_mount_namespace_does_not_write_below_the_mounts_that_it_has
     host.start_program(&daemon);
     host.0.import_image("h1");
     host.run("rconctl volume create -o type=tmpfs -o device=tmpfs memory; touch file");
-    host.run(&format!("rconctl run -d --name db --network none -v memory:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+    host.run(&format!("for name in db web; do rconctl run -d --name $name --network none -v memory:/data {IMAGE} sleep 1000; done"));
+    host.run("rconctl exec db touch /own; kill $(cat rcond.pid)");
     host.wait_for_exit();
     host.start_program(&daemon);
-    for command in [copy, "rconctl export -o db.tar db", &share] {
-        let error = host.run(&format!("! {command} 2>&1"));
-        assert!(error.contains("that running containers (db) use") && error.contains("start them again"), "{error}");
+    for (command, users) in [(copy, "db, web"), ("rconctl export -o db.tar db", "db"), (&share, "db, web")] {
+        let error = host.run(&format!("! {command} 2>&1")).replace("web, db", "db, web");
+        assert!(error.contains(&format!("that running containers ({users}) use")) && error.contains("start them again"), "{error}");
     }
-    host.run(&format!("rconctl stop -t 0 db; rconctl start db; {copy}; {share}; rconctl exec db cat /file /data/file"));
+    host.run("rconctl diff db | grep /own; rconctl commit db saved; rconctl run --rm --network none saved cat /own");
+    host.run(&format!("rconctl stop -t 0 db web; rconctl start db web; {copy}; {share}; rconctl exec db cat /file /data/file"));
 }
 
 #[test]

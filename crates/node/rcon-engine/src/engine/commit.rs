@@ -72,7 +72,7 @@ impl Engine {
                     };
                     root.with_changes(|upper| images.commit_layer(wanted, |output| pack(upper, output)))
                 };
-                let made = inner.with_view(id, Sight::Own, make).await;
+                let made = inner.with_view(id, Sight::Changes, make).await;
                 inner.wake(calmed).await;
                 made
             })

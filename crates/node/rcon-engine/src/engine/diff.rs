@@ -32,6 +32,6 @@ impl Engine {
                 compare(upper.as_fd(), image.as_fd()).map_err(|error| EngineError::io("compare", "/")(error.into()))
             })
         };
-        self.inner.with_view(id, Sight::Own, look).await
+        self.inner.with_view(id, Sight::Changes, look).await
     }
 }

@@ -221,13 +221,13 @@ impl Inner {
 
     /// Fails unless this daemon has the root of a running container, and the mounts of its volumes among `points`.
     pub(super) async fn check_mounts(&self, id: ContainerId, points: &[MountPoint]) -> Result<(), EngineError> {
-        self.check_mount(self.paths(id).merged(), vec![id]).await?;
-        for name in points.iter().filter_map(MountPoint::volume) {
-            if self.volumes.table.get(name).is_some_and(|volume| is_elsewhere(&volume)) {
-                self.check_mount(self.volumes.paths.data(name), vec![id]).await?;
-            }
+        // The volumes first: their other users must be stopped too, or this container does not start again.
+        let volumes = points.iter().filter_map(MountPoint::volume).filter_map(|name| self.volumes.table.get(name));
+        for volume in volumes.filter(|volume| is_elsewhere(volume)) {
+            let users = self.turn_at(&volume).await?.iter().copied().collect();
+            self.check_mount(self.volumes.paths.data(&volume.record.name), users).await?;
         }
-        Ok(())
+        self.check_mount(self.paths(id).merged(), vec![id]).await
     }
 
     /// Without the mount, writes would go to the directory below it, which its `users` never see.

@@ -29,6 +29,8 @@ pub(super) enum Sight {
     Whole,
     /// Its own files alone.
     Own,
+    /// The same for work that reads only the container's upper directory, and so needs none of its mounts.
+    Changes,
 }
 
 /// The root of a container while it is looked at.
@@ -66,7 +68,7 @@ impl Inner {
             resting = (container.record().state != ContainerState::Running).then_some(work);
         }
         let preparation = self.preparation(&container, sight)?;
-        if preparation.is_running {
+        if preparation.is_running && sight != Sight::Changes {
             self.check_mounts(id, &preparation.points).await?;
         }
         if resting.is_some() && sight == Sight::Whole {
