@@ -64,7 +64,7 @@ pub(crate) struct Scan<'a> {
 pub(crate) fn scan(Scan { data_dir, run_dir, records, removals, images }: Scan<'_>) -> Result<Unrecorded, EngineError> {
     let mut found = Unrecorded::default();
     let recorded: BTreeSet<ContainerId> = records.containers.iter().map(|record| record.id).collect();
-    let directories = [names(&containers(data_dir))?, names(&run_dir.join("shim"))?].concat();
+    let directories = [names(&containers(data_dir))?, names(&RunDirectory::parent(run_dir))?].concat();
     let ids: BTreeSet<ContainerId> = directories.iter().filter_map(|name| name.strip_prefix(TRASH).unwrap_or(name).parse().ok()).collect();
     for &id in ids.difference(&recorded) {
         let paths = ContainerPaths::new(data_dir, id);

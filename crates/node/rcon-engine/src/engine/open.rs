@@ -3,11 +3,12 @@
 use std::{
     fs,
     os::unix::fs::DirBuilderExt,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex},
 };
 
 use rcon_image::{ImageStore, ImageStoreOptions, UnpackLimits};
+use rcon_oci::shim::RunDirectory;
 use rcon_spawn::BoxFuture;
 use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -75,7 +76,7 @@ impl Inner {
             crate::zfs::check_older_datasets(data_dir)?;
         }
         make(&containers(data_dir))?;
-        make(&shims(&options.run_dir))?;
+        make(&RunDirectory::parent(&options.run_dir))?;
         let lock = DirectoryLock::take(data_dir)?;
         if options.storage == StorageDriver::Btrfs && !is_btrfs(data_dir) {
             let reason = format!("the storage driver btrfs needs a data directory on btrfs, and `{}` is not", data_dir.display());
@@ -238,8 +239,4 @@ fn check_remap(options: &EngineOptions, remap: &Remap) -> Result<(), EngineError
 fn adopted(record: &ContainerRecord, pid: u32, started_ms: u64) -> ContainerRecord {
     let run = if record.is_alive() { record.run } else { record.run + 1 };
     ContainerRecord { state: ContainerState::Running, run, pid: Some(pid), started_ms: Some(started_ms), exit: None, ..record.clone() }
-}
-
-fn shims(run_dir: &Path) -> PathBuf {
-    run_dir.join("shim")
 }

@@ -38,7 +38,7 @@ pub struct ReplacedFile {
 /// Changes nothing. It may hang on a file system that a container has mounted, so it reports each file as soon as it is found.
 pub fn find_replaced_files(data_dir: &Path, run_dir: &Path, mut report: impl FnMut(ReplacedFile)) {
     // Not those of the data directory, which may be older than they are.
-    for id in names(&run_dir.join("shim")).unwrap_or_default().into_iter().filter_map(|name| name.parse::<ContainerId>().ok()) {
+    for id in names(&RunDirectory::parent(run_dir)).unwrap_or_default().into_iter().filter_map(|name| name.parse::<ContainerId>().ok()) {
         let run = RunDirectory::of_container(run_dir, &id.to_string());
         if !is_running(&run) {
             continue;

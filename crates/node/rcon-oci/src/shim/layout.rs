@@ -19,7 +19,13 @@ impl RunDirectory {
     /// The directory of container `id` below the daemon's run directory.
     #[must_use]
     pub fn of_container(daemon_run_dir: &Path, id: &str) -> Self {
-        Self(daemon_run_dir.join("shim").join(id))
+        Self(Self::parent(daemon_run_dir).join(id))
+    }
+
+    /// The directory that has those of all containers.
+    #[must_use]
+    pub fn parent(daemon_run_dir: &Path) -> PathBuf {
+        daemon_run_dir.join("shim")
     }
 
     /// The directory itself.
