@@ -132,6 +132,23 @@ fn a_subpath_is_checked_wherever_its_original_was_moved() {
 }
 
 #[test]
+fn a_subpath_that_has_left_its_volume_is_refused_unless_a_link_leads_to_it() {
+    let Some(host) = Host::start() else { return };
+    let run = |line: &str| host.run(&format!("cd 'var/my data/volumes/data/_data'; {line}"));
+    host.leave_running("mkdir _data/part", &format!("--mount type=volume,src=data,dst=/data,volume-subpath=part {IMAGE} sleep 1000"));
+    for change in ["mv part ../old", "cp -a ../old copy; ln -s copy part"] {
+        run(change);
+        let error = host.assert_fails("/volumes/data` was moved or replaced, but running containers (db) still write");
+        assert!(!error.contains("data_dir"), "{error}");
+    }
+    // The last is a rename within the volume, which an application may make.
+    for change in ["ln -sfn ../old part", "rm part; mv ../old part", "mv part renamed"] {
+        run(change);
+        host.assert_db_is_adopted();
+    }
+}
+
+#[test]
 fn a_subpath_through_a_symbolic_link_is_checked() {
     let Some(host) = Host::start() else { return };
     let mount = "type=volume,src=data,dst=/data,volume-subpath=current";
@@ -151,6 +168,17 @@ fn data_that_is_older_than_a_running_container_is_refused() {
     host.assert_fails("my data/` was moved or replaced");
     host.run("rm -r 'var/my data'; mv var/aside 'var/my data'");
     host.assert_db_is_adopted();
+}
+
+#[test]
+fn a_renamed_data_directory_opens_under_its_new_name() {
+    let Some(host) = Host::start() else { return };
+    host.leave_running("true", &format!("-v data:/data {IMAGE} sleep 1000"));
+    host.run("mv 'var/my data' var/aside");
+    host.assert_fails("put the original back or set data_dir to it");
+    host.start_program("rcond --run-dir /run/rcond --data-dir $PWD/var/aside");
+    host.run("echo saved > /proc/$(cat /run/rcond/shim/*/init.pid)/root/data/file");
+    assert_eq!(host.run("rconctl restart -t 0 db > /dev/null; rconctl exec db cat /data/file"), "saved");
 }
 
 #[test]

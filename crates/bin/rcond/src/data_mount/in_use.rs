@@ -41,10 +41,12 @@ pub fn refuse_outdated_copy(data_dir: &Path, run_dir: &Path) -> anyhow::Result<(
         // The refusal is the more useful error.
         let _ = Replace::file(&list).write(&serde_json::to_vec(&copies)?);
         let names: BTreeSet<&str> = replaced.iter().map(|file| file.container.as_str()).collect();
+        let or_set = if directory == data_dir { " or set data_dir to it" } else { "" };
         let (directory, names) = (directory.display(), Vec::from_iter(names).join(", "));
         let message = format!("`{directory}` was moved or replaced, but running containers ({names}) still write to the original");
-        let hint = "put the original back or set data_dir to it, start rcond, stop the containers and rcond, and copy again; \
-            if the original is lost, reboot";
+        let hint = format!(
+            "put the original back{or_set}, start rcond, stop the containers and rcond, and copy again; if the original is lost, reboot"
+        );
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into());
     }
     copies.retain(|path, copy| identify(&data_dir.join(path)) == Some(*copy));

@@ -82,10 +82,11 @@ impl Mounted {
         fstatfs(&self.handle).is_err()
     }
 
-    /// Whether the file has left a volume, or is hidden by `visible`, the id of the mount that its subpath now leads to.
-    pub(super) fn is_out_of(&self, volume: &Path, visible: u64) -> Option<bool> {
+    /// Whether the file has left a volume, or is hidden by `visible`, the id of the mount that its subpath now leads to, if any.
+    pub(super) fn is_out_of(&self, volume: &Path, visible: Option<u64>) -> Option<bool> {
         let volume = volume.canonicalize().ok()?;
         let own = statx(CWD, &volume, AtFlags::empty(), StatxFlags::MNT_ID).ok()?.stx_mnt_id;
+        let visible = visible.unwrap_or(own);
         let volume = PathBuf::from(&*volume.to_string_lossy());
         // By path, so that renames within the volume do not matter.
         let has_file = |mount: &Mount| {

@@ -117,8 +117,13 @@ impl Source {
     /// An application may delete or rename a subpath that another container has mounted, but cannot move it out of the volume.
     fn replaced_subpath(&self, volume: &Path, run: &RunDirectory) -> Option<&Path> {
         let subpath = self.subpath.as_deref()?;
-        let current = stat_without_links(volume, subpath).filter(|current| FileId::from(current) != self.mount_root)?;
-        self.mounted(run).filter(|mounted| !mounted.is_deleted)?.is_out_of(volume, current.stx_mnt_id)?.then_some(subpath)
+        let current = stat_without_links(volume, subpath);
+        if current.as_ref().map(FileId::from) == Some(self.mount_root) {
+            return None;
+        }
+        let is_out = self.mounted(run).filter(|mounted| !mounted.is_deleted)?.is_out_of(volume, current.map(|file| file.stx_mnt_id))?;
+        // A link to the original is no copy.
+        (is_out && !self.mount_root.is_at(&volume.join(subpath))).then_some(subpath)
     }
 
     /// `None` if the container has hidden or moved the mount.
