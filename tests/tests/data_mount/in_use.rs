@@ -227,6 +227,23 @@ fn a_daemon_in_a_new_mount_namespace_does_not_write_below_the_mounts_that_it_has
 }
 
 #[test]
+fn the_check_for_lost_mounts_does_not_wait_for_an_import() {
+    let Some(host) = Host::start() else { return };
+    host.start_daemon();
+    host.0.import_image("h1");
+    host.run(&format!(
+        "rconctl volume create source; head -c 16M /dev/urandom > 'var/my data/volumes/source/_data/rows'
+        rconctl volume export -o source.tar source; rconctl volume create -o type=tmpfs -o device=tmpfs memory
+        rconctl run -d --name db --network none -v memory:/data:ro {IMAGE} sleep 1000
+        {{ head -c 12M source.tar; exec sleep 1000; }} 2> /dev/null | rconctl volume import memory - > import.log 2>&1 &"
+    ));
+    eventually("the import has begun", || {
+        host.shell("find 'var/my data/volumes/memory/_data' -name rows | grep . || { cat import.log >&2; false; }")
+    });
+    host.run("touch file; rconctl cp file db:/file; rconctl exec db cat /file");
+}
+
+#[test]
 fn a_container_that_has_changed_its_root_is_checked() {
     let Some(host) = Host::start() else { return };
     host.leave_running("true", &format!("-v data:/data {IMAGE} sh -c 'cp -aL /bin/sleep /data; exec chroot /data /sleep 1000'"));

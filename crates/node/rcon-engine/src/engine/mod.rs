@@ -16,6 +16,7 @@ mod end;
 mod files;
 mod forwarded_logs;
 mod images;
+mod lost_mounts;
 mod mounts;
 mod open;
 mod pause;

@@ -24,7 +24,6 @@ use crate::{
     idmapped::{Remap, Tree},
     limits::{BIND_READ, VOLUME_PATIENCE},
     mounts::{MountPlan, MountPoint, MountPointSource, MountWishes, parse_volumes_from},
-    overlay::lacks_mount,
     paths::ContainerPaths,
     private_mounts::with_private_mounts,
     record::ContainerRecord,
@@ -200,7 +199,10 @@ impl Inner {
     }
 
     /// Waits for whoever fills or mounts a volume, but not for as long as an import may take: others wait for us.
-    async fn turn_at<'volume>(&self, volume: &'volume Volume) -> Result<MutexGuard<'volume, BTreeSet<ContainerId>>, EngineError> {
+    pub(super) async fn turn_at<'volume>(
+        &self,
+        volume: &'volume Volume,
+    ) -> Result<MutexGuard<'volume, BTreeSet<ContainerId>>, EngineError> {
         let busy = |_| EngineError::VolumeInUse { volume: volume.record.name.to_string(), users: self.names_of(volume.holders()) };
         timeout(VOLUME_PATIENCE, volume.mounted_for.lock()).await.map_err(busy)
     }
@@ -217,23 +219,6 @@ impl Inner {
         }
         mounted_for.insert(holder);
         Ok(())
-    }
-
-    /// Fails unless this daemon has the root of a running container, and the mounts of its volumes among `points`.
-    pub(super) async fn check_mounts(&self, id: ContainerId, points: &[MountPoint]) -> Result<(), EngineError> {
-        // The volumes first: their other users must be stopped too, or this container does not start again.
-        let volumes = points.iter().filter_map(MountPoint::volume).filter_map(|name| self.volumes.table.get(name));
-        for volume in volumes.filter(|volume| is_elsewhere(volume)) {
-            let users = self.turn_at(&volume).await?.iter().copied().collect();
-            self.check_mount(self.volumes.paths.data(&volume.record.name), users).await?;
-        }
-        self.check_mount(self.paths(id).merged(), vec![id]).await
-    }
-
-    /// Without the mount, writes would go to the directory below it, which its `users` never see.
-    async fn check_mount(&self, path: PathBuf, users: Vec<ContainerId>) -> Result<(), EngineError> {
-        let lost = blocking(move || Ok(lacks_mount(&path).then_some(path))).await?;
-        lost.map_or(Ok(()), |path| Err(EngineError::MountLost { path, users: self.names_of(users) }))
     }
 
     /// Notes the volumes of a container that runs since before this daemon.
@@ -281,7 +266,7 @@ impl Inner {
 }
 
 /// Whether a volume's files are only there while it is mounted.
-fn is_elsewhere(volume: &Volume) -> bool {
+pub(super) fn is_elsewhere(volume: &Volume) -> bool {
     Driver::of(&volume.record).is_ok_and(|driver| driver.mounts())
 }
 
