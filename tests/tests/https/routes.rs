@@ -81,7 +81,9 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
 /// Deploys the stack `app`, whose one service listens on port 80, with a route to `port`.
 fn deploy_to_port(cluster: &Cluster, host: &str, service: &str, port: u16, flags: &str) -> anyhow::Result<String> {
     let file = cluster.lab.directory().join("compose.yaml");
-    let deploy = json!({"update_config": {"monitor": "500ms"}, "x-rcon": {"routes": [route("a.test", port)]}});
+    // The delay is longer than a command waits for a service that makes no progress.
+    let deploy =
+        json!({"update_config": {"monitor": "500ms"}, "restart_policy": {"delay": "10s"}, "x-rcon": {"routes": [route("a.test", port)]}});
     std::fs::write(&file, json!({"services": {service: {"image": IMAGE, "command": SERVER, "deploy": deploy}}}).to_string())?;
     cluster.rconctl(host).line(&format!("stack deploy --resolve-image never -c {} {flags} app", file.display()))
 }

@@ -10,11 +10,17 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::{dependencies::awaits_dependencies, frame::problems};
+use super::{
+    dependencies::awaits_dependencies,
+    frame::{problems, slots},
+};
 use crate::verb::policy::wait::changes_only_policy;
 
 /// How long a completed update may show no progress before the wait ends.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
+
+/// The error of a task that a shutdown or a reboot has ended.
+const HOST_DOWN: &str = "the host went down";
 
 /// The state of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +140,7 @@ impl Convergence {
         let is_changing = |task: &v1::Task| {
             task.is_active() && if task.is_meant_to_stop() { awaits_stop } else { !(task.is_serving() || is_restart(task)) }
         };
-        let is_busy = all().any(is_changing) || awaits_dependencies(view, tasks);
+        let is_busy = all().any(is_changing) || slots(tasks).any(is_restarting_after_reboot) || awaits_dependencies(view, tasks);
         let missing = view.desired_tasks.abs_diff(view.running_tasks);
         let (since, least) = self.progress.get_or_insert((now, missing));
         if is_busy || missing < *least {
@@ -142,6 +148,13 @@ impl Convergence {
         }
         now.saturating_sub(*since) < SETTLING_TIME
     }
+}
+
+/// Such a restart is no sign of a crash loop, and its delay may be longer than [`SETTLING_TIME`].
+fn is_restarting_after_reboot(slot: &[v1::TaskView]) -> bool {
+    let [v1::TaskView { task: Some(newest), .. }, v1::TaskView { task: Some(previous), .. }, ..] = slot else { return false };
+    let is_starting = newest.is_active() && newest.state() < v1::TaskState::Running && !newest.is_meant_to_stop();
+    is_starting && previous.status.as_ref().is_some_and(|status| status.error == HOST_DOWN)
 }
 
 /// `None` if the update has completed, which does not mean that all replicas run.
@@ -285,6 +298,18 @@ mod tests {
             let [_, early, late] = verdicts(&seen, &tasks, [0, 4, 5]);
             assert_eq!(early, Verdict::Converging);
             assert!(matches!(&late, Verdict::Failed(failure) if failure.causes == [cause]), "{late:?}");
+        }
+    }
+
+    #[test]
+    fn a_restart_is_awaited_after_a_reboot_but_not_after_a_crash() {
+        use v1::TaskState::{Failed, Pending, Ready, Starting};
+        let seen = view(false, Some(UpdateState::RollbackCompleted), |_| {});
+        for (state, error, waits) in
+            [(Ready, HOST_DOWN, true), (Starting, HOST_DOWN, true), (Pending, HOST_DOWN, false), (Ready, "exit 3", false)]
+        {
+            let tasks = [task(state, TaskCause::Restart, ""), task(Failed, TaskCause::New, error)].concat();
+            assert_eq!(verdicts(&seen, &tasks, [0, 60])[1] == Verdict::Converging, waits, "{state:?} after {error}");
         }
     }
 

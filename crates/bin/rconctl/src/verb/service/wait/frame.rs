@@ -150,7 +150,7 @@ fn occupant(slot: &[v1::TaskView]) -> &v1::TaskView {
     slot.iter().find(|view| view.task.as_ref().is_some_and(|task| !task.is_meant_to_stop())).unwrap_or(&slot[0])
 }
 
-fn slots(tasks: &[v1::TaskView]) -> impl Iterator<Item = &[v1::TaskView]> {
+pub(super) fn slots(tasks: &[v1::TaskView]) -> impl Iterator<Item = &[v1::TaskView]> {
     tasks.chunk_by(|a, b| a.name == b.name)
 }
 
