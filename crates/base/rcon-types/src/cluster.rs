@@ -4,6 +4,9 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
+/// The error of a container or task that a shutdown or a reboot of its node has ended. Other nodes compare this text.
+pub const HOST_DOWN: &str = "the host went down";
+
 /// What a node may do in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

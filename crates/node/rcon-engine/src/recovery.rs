@@ -1,6 +1,7 @@
 //! What to do about a container after a start of the daemon. Pure: record and shim in, decision out.
 
 use rcon_oci::shim::{ExitRecord, ShimStatus};
+use rcon_types::cluster::HOST_DOWN;
 
 use crate::{
     record::{ContainerRecord, Exit},
@@ -46,7 +47,7 @@ pub(crate) fn decide(record: &ContainerRecord, observed: &Observed, now_ms: u64)
         },
         Observed::Dead { exit: Some(exit) } => ended(exit),
         Observed::Dead { exit: None } => lost(now_ms, "its shim was killed"),
-        Observed::Absent if record.is_alive() => lost(now_ms, "the host went down"),
+        Observed::Absent if record.is_alive() => lost(now_ms, HOST_DOWN),
         Observed::Absent => Recovery::Rest,
     }
 }

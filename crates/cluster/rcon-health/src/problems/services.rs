@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use rcon_types::cluster::HOST_DOWN;
+
 use super::{
     Kind, Problem,
     Severity::{Error, Warning},
@@ -156,7 +158,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
 fn repeated_failures(service: &Service, tasks: &[&Task], now_ms: u64) -> Option<Problem> {
     // The count of crashes starts again after a task that ran for a while, so this leaves out a series of failed starts.
     let counts = |successor: &Task, ended: &Task| {
-        let has_crashed = ended.current && ended.state == "failed" && ended.error != "the host went down";
+        let has_crashed = ended.current && ended.state == "failed" && ended.error != HOST_DOWN;
         has_crashed && successor.crashes == 1 && now_ms.saturating_sub(ended.since_ms) < HOUR_MS
     };
     let slot = tasks.chunk_by(|a, b| a.name == b.name).find(|slot| {

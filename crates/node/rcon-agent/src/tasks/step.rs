@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rcon_engine::Exit;
 use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_types::cluster::HOST_DOWN;
 
 use super::{
     inputs::{Assigned, Assignment, Observed},
@@ -195,7 +196,7 @@ fn without_run(assigned: &Assigned, observed: &Observed) -> (TaskStatus, Action)
     let has_run = task.state() == TaskState::Running;
     let status = match (run, observed.started) {
         (Some(TaskRun::Exited { exit, .. }), _) => TaskStatus { exit_code: Some(exit.code), ..status::failed(&exit.error, "") },
-        (_, Started::EarlierBoot) => status::failed("the host went down", ""),
+        (_, Started::EarlierBoot) => status::failed(HOST_DOWN, ""),
         (Some(TaskRun::Created), _) | (_, Started::Never) if task.is_meant_to_stop() && !has_run => {
             status::never_started(status::plain(TaskState::Shutdown))
         }

@@ -4,7 +4,7 @@ use std::{fs, path::Path, sync::Arc};
 
 use rcon_oci::shim::{Request, Response, RunDirectory};
 use rcon_spawn::BoxFuture;
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, cluster::HOST_DOWN};
 use tokio::{
     sync::MutexGuard,
     time::{Instant, sleep},
@@ -81,7 +81,7 @@ impl Inner {
             };
             if inner.host_stopping.is_cancelled() && container.id.task().is_some() {
                 // A task that exits with 0 on its stop signal has not completed its work.
-                exit = Exit { code: LOST_EXIT_CODE, error: "the host went down".to_owned(), ..exit };
+                exit = Exit { code: LOST_EXIT_CODE, error: HOST_DOWN.to_owned(), ..exit };
             }
             // Waiters, and the agent with its network, need not wait for the clearing up.
             if container.change(|record| record.exited(exit.clone())).is_ok() {
