@@ -1,26 +1,20 @@
 //! Decides from successive views of a service whether a change has succeeded. Pure: the caller supplies the time.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use rcon_compat::text::printable;
 use rcon_proto::{
     Bytes,
-    services::DEFAULT_MONITOR_MS,
+    services::{DEFAULT_MONITOR_MS, MAX_RESTART_DELAY_MS},
     v1::{self, ServiceChange, TaskCause, UpdateState},
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::{
-    dependencies::awaits_dependencies,
-    frame::{problems, slots},
-};
+use super::{dependencies::awaits_dependencies, frame::problems};
 use crate::verb::policy::wait::changes_only_policy;
 
 /// How long a completed update may show no progress before the wait ends.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
-
-/// The error of a task that a shutdown or a reboot has ended.
-const HOST_DOWN: &str = "the host went down";
 
 /// The state of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +48,8 @@ pub struct Convergence {
     stable: Option<(Duration, Vec<Bytes>)>,
     /// When tasks were last seen making progress, and the least difference between running and desired tasks so far.
     progress: Option<(Duration, u64)>,
+    /// The first task that was seen restarting in each slot, by the slot's name.
+    first_restarts: HashMap<String, Bytes>,
 }
 
 impl Convergence {
@@ -61,7 +57,14 @@ impl Convergence {
     pub fn new(changed: &v1::ServiceView) -> Self {
         let (spec_version, template_id) =
             changed.service.as_ref().map(|service| (service.spec_version, service.template_id.clone())).unwrap_or_default();
-        Self { spec_version, template_id, keeps_tasks: changes_only_policy(changed), stable: None, progress: None }
+        Self {
+            spec_version,
+            template_id,
+            keeps_tasks: changes_only_policy(changed),
+            stable: None,
+            progress: None,
+            first_restarts: HashMap::new(),
+        }
     }
 
     /// The verdict after one more view, taken at `now`.
@@ -131,16 +134,21 @@ impl Convergence {
         }
     }
 
-    /// Whether tasks are still coming or going, or wait for their dependencies. Restarts are no progress, or a crash loop would never end.
+    /// Whether tasks are still coming or going, or wait for their dependencies. Each slot is given one restart, as after a reboot.
+    /// Further ones are no progress, or a crash loop would never end.
     fn is_settling(&mut self, view: &v1::ServiceView, tasks: &[v1::TaskView], now: Duration) -> bool {
-        let is_restart = |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart);
+        let mut awaits_restart = false;
+        let on_live_nodes = tasks.iter().filter(|view| view.node_state() != v1::NodeState::Down);
+        for (slot, task) in on_live_nodes.filter_map(|view| Some((&view.name, view.task.as_ref().filter(|task| restarts_soon(task))?))) {
+            awaits_restart |= *self.first_restarts.entry(slot.clone()).or_insert_with(|| task.id.clone()) == task.id;
+        }
         // A task on a node that is down never reports its end, and the view does not count it as running.
         let all = || tasks.iter().flat_map(|view| &view.task);
         let awaits_stop = view.running_tasks > all().filter(|task| task.is_serving()).count() as u64;
         let is_changing = |task: &v1::Task| {
             task.is_active() && if task.is_meant_to_stop() { awaits_stop } else { !(task.is_serving() || is_restart(task)) }
         };
-        let is_busy = all().any(is_changing) || slots(tasks).any(is_restarting_after_reboot) || awaits_dependencies(view, tasks);
+        let is_busy = all().any(is_changing) || awaits_restart || awaits_dependencies(view, tasks);
         let missing = view.desired_tasks.abs_diff(view.running_tasks);
         let (since, least) = self.progress.get_or_insert((now, missing));
         if is_busy || missing < *least {
@@ -150,11 +158,15 @@ impl Convergence {
     }
 }
 
-/// Such a restart is no sign of a crash loop, and its delay may be longer than [`SETTLING_TIME`].
-fn is_restarting_after_reboot(slot: &[v1::TaskView]) -> bool {
-    let [v1::TaskView { task: Some(newest), .. }, v1::TaskView { task: Some(previous), .. }, ..] = slot else { return false };
-    let is_starting = newest.is_active() && newest.state() < v1::TaskState::Running && !newest.is_meant_to_stop();
-    is_starting && previous.status.as_ref().is_some_and(|status| status.error == HOST_DOWN)
+fn is_restart(task: &v1::Task) -> bool {
+    task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart)
+}
+
+/// Whether it is a restart that has a node and is not running yet. A delay beyond the longest default is not worth waiting for.
+fn restarts_soon(task: &v1::Task) -> bool {
+    let delay_ms = task.origin.as_ref().map_or(0, |origin| origin.start_after_ms.saturating_sub(task.created_ms));
+    let is_starting = task.is_active() && task.state() < v1::TaskState::Running && !task.is_meant_to_stop();
+    is_restart(task) && is_starting && delay_ms <= MAX_RESTART_DELAY_MS
 }
 
 /// `None` if the update has completed, which does not mean that all replicas run.
@@ -281,6 +293,13 @@ mod tests {
         }]
     }
 
+    fn restart(state: v1::TaskState, id: u8, delay_s: u64) -> [v1::TaskView; 1] {
+        let mut tasks = task(state, TaskCause::Restart, "");
+        let task = tasks[0].task.as_mut().unwrap();
+        (task.id, task.origin.as_mut().unwrap().start_after_ms) = (vec![id].into(), delay_s * 1000);
+        tasks
+    }
+
     /// The verdicts on one unchanging service at these seconds.
     fn verdicts<const N: usize>(seen: &v1::ServiceView, tasks: &[v1::TaskView], seconds: [u64; N]) -> [Verdict; N] {
         let mut convergence = Convergence::new(seen);
@@ -293,7 +312,8 @@ mod tests {
         assert_eq!(verdicts(&seen, &task(v1::TaskState::Preparing, TaskCause::New, ""), [0, 60]), [const { Verdict::Converging }; 2]);
         for (tasks, cause) in [
             (task(v1::TaskState::Pending, TaskCause::New, "no suitable node"), "web.1: no suitable node"),
-            (task(v1::TaskState::Ready, TaskCause::Restart, ""), "web.1: exit 3"),
+            (task(v1::TaskState::Pending, TaskCause::Restart, "no suitable node"), "web.1: no suitable node"),
+            (restart(v1::TaskState::Ready, 1, 61), "web.1: exit 3"),
         ] {
             let [_, early, late] = verdicts(&seen, &tasks, [0, 4, 5]);
             assert_eq!(early, Verdict::Converging);
@@ -302,15 +322,23 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_awaited_after_a_reboot_but_not_after_a_crash() {
-        use v1::TaskState::{Failed, Pending, Ready, Starting};
+    fn the_first_restart_of_a_slot_is_awaited_but_not_the_next() {
+        use v1::TaskState::{Ready, Running, Starting};
         let seen = view(false, Some(UpdateState::RollbackCompleted), |_| {});
-        for (state, error, waits) in
-            [(Ready, HOST_DOWN, true), (Starting, HOST_DOWN, true), (Pending, HOST_DOWN, false), (Ready, "exit 3", false)]
+        let mut convergence = Convergence::new(&seen);
+        for (second, state, id, waits) in
+            [(0, Running, 1, true), (1, Ready, 2, true), (60, Starting, 2, true), (64, Ready, 3, true), (65, Ready, 3, false)]
         {
-            let tasks = [task(state, TaskCause::Restart, ""), task(Failed, TaskCause::New, error)].concat();
-            assert_eq!(verdicts(&seen, &tasks, [0, 60])[1] == Verdict::Converging, waits, "{state:?} after {error}");
+            let verdict = convergence.observe(&seen, &restart(state, id, 60), Duration::from_secs(second));
+            assert!(if waits { verdict == Verdict::Converging } else { matches!(verdict, Verdict::Failed(_)) }, "{second}: {verdict:?}");
         }
+    }
+
+    #[test]
+    fn a_restart_on_a_node_that_is_down_is_not_awaited() {
+        let mut tasks = restart(v1::TaskState::Ready, 1, 5);
+        tasks[0].set_node_state(v1::NodeState::Down);
+        assert!(matches!(verdicts(&view(false, Some(UpdateState::Completed), |_| {}), &tasks, [0, 5])[1], Verdict::Failed(_)));
     }
 
     #[test]

@@ -8,7 +8,11 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::{convergence::Verdict, dependencies::awaits_dependencies, frame::problems};
+use super::{
+    convergence::Verdict,
+    dependencies::awaits_dependencies,
+    frame::{problems, slots},
+};
 use crate::verb::service::client;
 
 /// Many applications crash until their database answers, so this time begins only when no other service makes progress.
@@ -42,7 +46,7 @@ pub fn job_verdict(view: &v1::ServiceView, tasks: &[v1::TaskView], stalled_for: 
 
 /// The newest task of each slot, if it has the current specification.
 fn current(tasks: &[v1::TaskView]) -> impl Iterator<Item = &v1::Task> {
-    tasks.chunk_by(|a, b| a.name == b.name).filter(|slot| slot[0].current).flat_map(|slot| &slot[0].task)
+    slots(tasks).filter(|slot| slot[0].current).flat_map(|slot| &slot[0].task)
 }
 
 fn crashes(task: &v1::Task) -> u32 {

@@ -9,7 +9,7 @@ use rcon_compat::{
 use rcon_proto::v1::{self, TaskState};
 use tokio::time::timeout;
 
-use super::frame::Problem;
+use super::frame::{Problem, slots};
 use crate::{
     connect::{Agent, answer, request_to},
     verb::service::client,
@@ -44,7 +44,7 @@ pub async fn of_task(agent: &Agent, view: &v1::TaskView) -> Option<Problem> {
 
 /// The newest task with an error, among those since the change and the newest of each slot. One that has ended comes first.
 fn failed_task(tasks: &[v1::TaskView], changed_ms: u64) -> Option<&v1::TaskView> {
-    let candidates = tasks.chunk_by(|a, b| a.name == b.name).flat_map(|slot| slot.iter().enumerate()).filter_map(|(position, view)| {
+    let candidates = slots(tasks).flat_map(|slot| slot.iter().enumerate()).filter_map(|(position, view)| {
         let task = view.task.as_ref().filter(|task| position == 0 || task.created_ms >= changed_ms)?;
         let has_error = !task.status.as_ref()?.error.is_empty() && !matches!(task.state(), TaskState::Running | TaskState::Complete);
         (has_error && has_started(task) && !task.has_unfinished_requests()).then_some(((task.state().is_finished(), task.created_ms), view))
