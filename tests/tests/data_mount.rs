@@ -1,5 +1,6 @@
 //! Data on a separate file system that is missing, or that comes or goes while the daemon runs.
 
+mod binds;
 mod in_use;
 
 use rcon_lab::{Daemon, HostOptions};

@@ -61,6 +61,10 @@ pub const BIND_READ: Duration = Duration::from_secs(30);
 pub const BIND_REPORT: Duration = Duration::from_secs(1);
 /// Bound directories that a report reads at a time.
 pub const BIND_READERS: usize = 32;
+/// Between checks whether a bound directory was replaced under a running container.
+pub const BIND_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The most replaced paths that a report names, and the most containers for each.
+pub const BIND_WARNINGS: usize = 10;
 /// How long ps(1) may take.
 pub const PS_DEADLINE: Duration = Duration::from_secs(10);
 /// Between tries to reach a shim that lives but does not answer.

@@ -17,11 +17,13 @@ mod files;
 mod forwarded_logs;
 mod images;
 mod lost_mounts;
+mod mount_sources;
 mod mounts;
 mod open;
 mod pause;
 mod probe;
 mod rename;
+mod replaced_binds;
 mod replica_upkeep;
 mod replica_volumes;
 mod replicas;
@@ -71,7 +73,7 @@ use crate::{
     snapshots::Snapshots,
     store::{Change, Store},
     unrecorded::Unrecorded,
-    volume::VolumeRecord,
+    volume::{BindReader, VolumeRecord},
 };
 
 pub use images::ArchiveStream;
@@ -80,6 +82,7 @@ pub use builder::{directory_bytes, remove_directory};
 pub use commit::CommitRequest;
 use container::Container;
 pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};
+use replaced_binds::ReplacedBinds;
 use table::Table;
 pub use usage::{DiskUsage, ImageUsage};
 pub use volumes::PrunedVolumes;
@@ -132,6 +135,7 @@ struct Inner {
     store: tokio::sync::RwLock<Option<Store>>,
     table: Mutex<Table>,
     unrecorded: Unrecorded,
+    replaced_binds: Arc<BindReader<ReplacedBinds>>,
     offers_api_sockets: AtomicBool,
     events: broadcast::Sender<Event>,
     volume_events: broadcast::Sender<VolumeEvent>,

@@ -29,7 +29,6 @@ use crate::{
     record::ContainerRecord,
     root::ContainerRoot,
     rootfs::RootFs,
-    running::{MountSources, VolumeMount},
     store::Change,
     volume::{Driver, Subpath, Volume, copy_content, has_files, is_empty, staging},
 };
@@ -397,23 +396,6 @@ pub(super) fn runtime_mounts(
         specs.push(MountSpec { destination: point.target.clone().into(), kind, read_only: point.read_only });
     }
     Ok(specs)
-}
-
-/// What a later daemon compares with its data directory. `specs` are the [`runtime_mounts`] of `points`. Blocks.
-pub(super) fn mount_sources(
-    id: ContainerId,
-    paths: &ContainerPaths,
-    points: &[MountPoint],
-    specs: &[MountSpec],
-    volumes: &Volumes,
-) -> MountSources {
-    let writable = points.iter().zip(specs).filter(|(point, _)| !point.read_only).filter_map(|(point, spec)| {
-        let (MountPointSource::Volume { name, subpath }, MountKind::Bind { source, .. }) = (&point.source, &spec.kind) else { return None };
-        let is_managed =
-            volumes.table.get(name).is_some_and(|volume| is_elsewhere(&volume)) || volumes.paths.marks(name).replica().is_some();
-        Some(VolumeMount { name, data: volumes.paths.data(name), subpath, source, destination: &point.target, is_managed })
-    });
-    MountSources::of(id, &paths.hostname(), writable)
 }
 
 /// Binds a file or directory of a volume to a place of our own: a path into the volume could be turned into a link to the host by whoever else has

@@ -57,6 +57,7 @@ impl Engine {
             }
             inner.clear_volume_mounts().await;
             inner.keep_reserve().await;
+            inner.watch_binds();
             inner.volumes.replicas.all().into_iter().for_each(|replica| inner.keep_replica(replica));
             let stop = Arc::new(inner.stopping.clone().drop_guard());
             Ok(Self { inner, _stop: stop })
@@ -117,6 +118,7 @@ impl Inner {
             store: tokio::sync::RwLock::new(Some(store)),
             table: Mutex::new(Table::default()),
             unrecorded,
+            replaced_binds: Arc::default(),
             offers_api_sockets: false.into(),
             events: broadcast::channel(EVENTS).0,
             volume_events: broadcast::channel(EVENTS).0,

@@ -26,7 +26,8 @@ use crate::{
     engine::{
         Engine, Inner, blocking,
         container::Container,
-        mounts::{mount_sources, runtime_mounts},
+        mount_sources::{bind_sources, mount_sources},
+        mounts::runtime_mounts,
         now_ms,
         streams::{stream_set, window},
         volumes::Volumes,
@@ -274,6 +275,7 @@ impl Preparation {
         specification.init = init;
         specification.mounts = runtime_mounts(&mounts, paths, &volumes, remap.as_ref())?;
         mount_sources(record.id, paths, &mounts, &specification.mounts, &volumes).write(&run)?;
+        bind_sources(&mounts, &specification.mounts, &volumes).write(&run)?;
         layout::fit_etc_files(&mut specification);
         docker_layout::warn_if_failed(record.id, docker_layout::link_etc_files(paths, &mut specification.etc_files));
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });

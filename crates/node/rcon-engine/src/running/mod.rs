@@ -2,7 +2,9 @@
 //!
 //! A container keeps its bind mounts when their sources are moved, hidden or deleted. Each source is compared with the file that the data
 //! directory has in its place. The sources are [`recorded`] at a container's start, and [`inferred`] if an older release started it.
+//! An open engine checks [`binds`], and only warns.
 
+mod binds;
 mod bundle;
 mod file_id;
 mod inferred;
@@ -22,6 +24,7 @@ use crate::{
     unrecorded::names,
     volume::{VolumePaths, is_empty},
 };
+pub(crate) use binds::BindSources;
 pub(crate) use recorded::{MountSources, VolumeMount};
 
 /// A file or directory that is not the one which a running container uses.
@@ -57,7 +60,7 @@ pub fn find_replaced_files(data_dir: &Path, run_dir: &Path, mut report: impl FnM
 type Finding = (PathBuf, bool);
 
 /// Relative to the data directory.
-fn data_of(volume: &VolumeName) -> PathBuf {
+pub(crate) fn data_of(volume: &VolumeName) -> PathBuf {
     VolumePaths::new(Path::new("")).data(volume)
 }
 

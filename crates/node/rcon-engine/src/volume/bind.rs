@@ -18,13 +18,13 @@ use tokio::{
 
 use super::directory::{Listing, Location};
 
-/// Reads the bound directory of one volume.
+/// Reads the bound directory of one volume, or makes another `T` from bound directories.
 #[derive(Debug, Default)]
-pub(crate) struct BindReader {
+pub(crate) struct BindReader<T = Snapshot> {
     lock: Arc<tokio::sync::Mutex<()>>,
     /// When the read in progress began.
     reading_since: Mutex<Option<Instant>>,
-    last: Mutex<Snapshot>,
+    last: Mutex<T>,
 }
 
 /// A bound directory as it was read.
@@ -47,18 +47,20 @@ impl Snapshot {
 }
 
 impl BindReader {
-    /// Updates [`BindReader::last`]. Fails after `limit`, or at once if an earlier read has been hanging for that long.
     pub(crate) async fn read(self: &Arc<Self>, directory: &Path, limit: Duration) -> io::Result<()> {
         let directory = directory.to_owned();
         self.read_with(move || Snapshot::of(&directory), limit).await
     }
+}
 
+impl<T: Clone + Send + 'static> BindReader<T> {
     /// The result of the last read that has ended.
-    pub(crate) fn last(&self) -> Snapshot {
+    pub(crate) fn last(&self) -> T {
         self.last.locked().clone()
     }
 
-    async fn read_with(self: &Arc<Self>, read: impl FnOnce() -> Snapshot + Send + 'static, limit: Duration) -> io::Result<()> {
+    /// Updates [`BindReader::last`]. Fails after `limit`, or at once if an earlier read has been hanging for that long.
+    pub(crate) async fn read_with(self: &Arc<Self>, read: impl FnOnce() -> T + Send + 'static, limit: Duration) -> io::Result<()> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "its file system does not respond; repair or unmount it");
         let since = self.reading_since.locked().unwrap_or_else(Instant::now);
         let lock = timeout_at(since + limit, self.lock.clone().lock_owned()).await.map_err(late)?;

@@ -20,6 +20,7 @@ mod subpath;
 mod table;
 pub(crate) mod uses;
 
+pub(crate) use bind::BindReader;
 pub(crate) use copy::copy_content;
 pub(crate) use directory::{has_files, is_mount_point};
 pub(crate) use driver::Driver;
