@@ -119,14 +119,18 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
 }
 
 /// The recorded copy that is meant. `None` if the move concerns no slot.
-fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -> Result<Option<&'a v1::VolumeCopy>, Failure> {
+pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -> Result<Option<&'a v1::VolumeCopy>, Failure> {
     let copies: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| !copy.external).collect();
     let arrived = copies.iter().copied().find(|copy| copy.node() == Some(to));
     if !from.is_empty() {
         let named = copy_on(state, name, from)?.filter(|copy| !copy.external);
         let has_left = || state.node_by_reference(from).is_ok_and(|(node, _)| state.reported_volume(name, node).is_none());
+        // A hand-over makes its source the standby, which removes its own copy later.
+        let standby = state.replication_of(name, to).and_then(v1::Replication::standby);
+        let has_handed_over = || state.node_by_reference(from).is_ok_and(|(node, _)| Some(node) == standby);
         return Ok(match named {
             Some(copy) if copy.is_current() => Some(copy),
+            _ if has_handed_over() => arrived,
             Some(copy) => arrived.filter(|_| copy.moved_generation.is_some()),
             None => arrived.filter(|_| has_left()),
         });

@@ -10,7 +10,7 @@ use super::{GRACE_MS, Standbys, Started, first_volume, host, refusal, slots::use
 use crate::volumes::{
     Decision,
     commands::{self, check_ready, obsolete},
-    moves::{arrivals, describe},
+    moves::{self, arrivals, describe},
 };
 
 const ACCEPT_LOSS: &str = "add --accept-loss to promote it anyway";
@@ -164,7 +164,8 @@ impl Standbys<'_> {
     /// The record, with the node of the slots' copy as its primary. After a restore, only the named node's image may tell of it.
     fn record_to_promote(self, request: &v1::PromoteVolumeRequest, named: Option<NodeId>) -> Result<v1::Replication, Failure> {
         let name = &request.volume;
-        let mut found = self.records(name, &request.from_node)?;
+        let from = &self.origin(request, named)?;
+        let mut found = self.records(name, from)?;
         if found.len() > 1 && found.iter().any(|record| record.nodes().any(|node| Some(node) == named)) {
             found.retain(|record| record.nodes().any(|node| Some(node) == named));
         }
@@ -183,7 +184,16 @@ impl Standbys<'_> {
             return Ok(record);
         }
         let standby = record.standby();
-        Ok(with_nodes(record, self.copy(name, &request.from_node)?.node(), standby))
+        Ok(with_nodes(record, self.copy(name, from)?.node(), standby))
+    }
+
+    /// The reference to the node whose copy is meant. That of a move may have reached the destination since the move was planned.
+    fn origin(self, request: &v1::PromoteVolumeRequest, named: Option<NodeId>) -> Result<String, Failure> {
+        let source = match named.filter(|_| request.is_move && !request.from_node.is_empty()) {
+            Some(to) => moves::source(self.state, &request.volume, &request.from_node, to)?,
+            None => None,
+        };
+        Ok(source.and_then(v1::VolumeCopy::node).map_or_else(|| request.from_node.clone(), |node| node.to_string()))
     }
 
     /// Why the slots could not run on a node after a hand-over.

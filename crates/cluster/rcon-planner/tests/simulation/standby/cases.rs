@@ -1,6 +1,6 @@
 //! Single cases in the simulated cluster, under its invariants.
 
-use rcon_planner::volumes::{adopt, forget, services_needing, standby::validate, warnings};
+use rcon_planner::volumes::{adopt, begin_move, forget, services_needing, standby::validate, warnings};
 use rcon_proto::v1::{self, Availability, ReplicaAction, ServiceChange, op::Op};
 use rcon_state::State;
 
@@ -102,6 +102,23 @@ fn a_move_that_is_run_again_does_not_fail_with_the_error_of_its_first_attempt() 
     assert!(!world.standbys().has_finished(&again).unwrap());
     world.expect(&[1], (1, 3));
     assert!(world.standbys().has_finished(&again).unwrap());
+}
+
+#[test]
+fn a_move_that_names_its_source_can_be_run_again_at_each_step_of_its_hand_over() {
+    let mut world = World::running(true);
+    let request = v1::PromoteVolumeRequest { node: "h2".into(), from_node: "h1".into(), is_move: true, ..Default::default() };
+    world.promote(request.clone()).unwrap();
+    for _ in 0..20 {
+        world.step(false).unwrap();
+        let again = world.promote(v1::PromoteVolumeRequest { dry_run: true, ..request.clone() }).unwrap();
+        assert!(!again.change.loses_writes && !again.awaits_snapshot, "{}", world.describe());
+        let plan = begin_move(&world.log.state, VOLUME, "h1", node_id(2), world.log.now_ms).unwrap();
+        assert_eq!(plan.answer.phase(), v1::VolumeMovePhase::Replicated, "{}", world.describe());
+    }
+    let again = world.promote(request).unwrap();
+    assert!(world.standbys().has_finished(&again).unwrap());
+    world.expect(&[2], (2, 1));
 }
 
 #[test]
