@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use rcon_lab::{DataDisk, HostOptions};
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
 #[test]
@@ -49,6 +50,29 @@ fn the_doctor_reports_what_an_empty_store_sets_aside_and_the_right_store_brings_
     assert_eq!((pid(), findings()), (pid_before, vec![]));
     assert_eq!(interface(), interface_before, "the container kept its network");
     assert_eq!(h1.run(&["exec", "db", "cat", "/own", "/data/file"]).unwrap(), "own\nshared");
+}
+
+#[test]
+fn what_was_removed_just_before_a_power_loss_does_not_return_without_its_record() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts_with(vec![HostOptions { data: DataDisk::WriteBack { mebibytes: 256 }, ..HostOptions::default() }]);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    h1.run(&["run", "--rm", "--network", "none", "-v", "named:/data", IMAGE, "touch", "/data/file"]).unwrap();
+    h1.run(&["run", "--name", "db", "--network", "none", "-v", "/data", IMAGE, "touch", "/data/file"]).unwrap();
+    let data = cluster.lab.status().unwrap().hosts[0].data_dir.display().to_string();
+    let shell = |script: &str| cluster.lab.run("h1", &["sh", "-ec", &format!("cd {data}; {script}")]).unwrap().success().unwrap();
+    for (removal, volumes) in [("volume rm named", 1), ("rm --volumes db", 0), (&format!("image rm {IMAGE}"), 0)] {
+        shell("sync -f .");
+        h1.line(removal).unwrap();
+        cluster.lab.off("h1").unwrap();
+        cluster.lab.on("h1").unwrap();
+        let info = eventually("the daemon answers", || h1.run(&["info"]));
+        assert!(!info.contains("set aside"), "after `{removal}`: {info}");
+        assert_eq!(shell("ls -A volumes").lines().count(), volumes, "after `{removal}`");
+    }
 }
 
 #[test]

@@ -217,7 +217,12 @@ impl Inner {
         let volume = Volume::new(record);
         keeper.create(&volume.record).await?;
         let (volumes, name) = (self.volumes.clone(), volume.record.name.clone());
-        blocking(move || volumes.paths.prepare(&name)).await?;
+        blocking(move || {
+            volumes.paths.prepare(&name)?;
+            // Or else, after a power loss, its record could find only the directory of a removed volume of this name.
+            if anonymous { Ok(()) } else { volumes.paths.sync_root() }
+        })
+        .await?;
         Ok(volume)
     }
 

@@ -5,8 +5,11 @@
 //! | `<name>` | the volume | never made by us: left alone |
 //! | `.new-<name>` | was about to get its name: it gets it | a volume that never was: removed |
 //! | `.gone-<number>-<name>` | a removal that did not come about: it gets its name back | a removal that is finished now |
+//!
+//! Only the latest directory of a name belongs to its record. The others are those of removed volumes.
 
 use std::{
+    cmp::Reverse,
     fs, io,
     os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
@@ -77,7 +80,11 @@ impl VolumePaths {
 
     /// Gives a prepared volume the mark of a replica; on disk when this returns.
     pub(crate) fn mark_prepared(&self, name: &VolumeName, replica: u64) -> Result<(), EngineError> {
-        Marks::new(self.new_dir(name)).set_replica(Some(replica))?;
+        Marks::new(self.new_dir(name)).set_replica(Some(replica))
+    }
+
+    /// Has the names of all volumes' directories on disk. The commit of a record does not do that.
+    pub(crate) fn sync_root(&self) -> Result<(), EngineError> {
         rcon_disk::sync_directory(&self.root).map_err(EngineError::io("sync", &self.root))
     }
 
@@ -126,7 +133,8 @@ impl VolumePaths {
         sync(&self.dir(name)).and_then(|()| sync(&self.root))
     }
 
-    /// Takes a volume's name from its directory; returns where it waits for its removal.
+    /// Takes a volume's name from its directory; returns where it waits for its removal. On disk when this returns, or else a power
+    /// loss after the removal of the record would leave a directory that nobody knows.
     pub(crate) fn doom(&self, name: &VolumeName) -> Result<PathBuf, EngineError> {
         let dir = self.dir(name);
         unmount(&dir.join("_data"))?;
@@ -137,7 +145,11 @@ impl VolumePaths {
                 Err(error) if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists) => {}
                 // Somebody removed it by hand.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(doomed),
-                other => return other.map(|()| doomed).map_err(EngineError::io("remove", dir)),
+                Err(error) => return Err(EngineError::io("remove", dir)(error)),
+                Ok(()) => {
+                    let Err(error) = self.sync_root() else { return Ok(doomed) };
+                    return self.restore(name, &doomed).and(Err(error));
+                }
             }
         }
     }
@@ -152,18 +164,12 @@ impl VolumePaths {
     pub(crate) fn repair(&self, records: &[VolumeRecord]) -> Result<(), EngineError> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root).map_err(EngineError::io("make", &self.root))?;
         let entries = fs::read_dir(&self.root).map_err(EngineError::io("read", &self.root))?;
-        for entry in entries.flatten() {
-            let Ok(file_name) = entry.file_name().into_string() else { continue };
-            let leftover = match file_name.strip_prefix(GONE).and_then(|rest| rest.split_once('-')) {
-                Some((_, name)) => name,
-                None => match file_name.strip_prefix(NEW) {
-                    Some(name) => name,
-                    None => continue,
-                },
-            };
-            match records.iter().find(|record| record.name.as_str() == leftover).filter(|record| !self.dir(&record.name).exists()) {
-                Some(record) => self.restore(&record.name, &entry.path())?,
-                None => remove(&entry.path())?,
+        let mut leftovers: Vec<Leftover> = entries.flatten().filter_map(|entry| Leftover::at(entry.path())).collect();
+        leftovers.sort_by_key(|leftover| Reverse(leftover.order));
+        for Leftover { name, path, .. } in leftovers {
+            match records.iter().find(|record| record.name.as_str() == name).filter(|record| !self.dir(&record.name).exists()) {
+                Some(record) => self.restore(&record.name, &path)?,
+                None => remove(&path)?,
             }
         }
         for record in records {
@@ -177,6 +183,25 @@ impl VolumePaths {
             }
         }
         Ok(())
+    }
+}
+
+/// The directory of a creation or a removal that was interrupted.
+struct Leftover {
+    name: String,
+    /// Of several with one name, the highest is the latest.
+    order: u64,
+    path: PathBuf,
+}
+
+impl Leftover {
+    fn at(path: PathBuf) -> Option<Self> {
+        let file_name = path.file_name()?.to_str()?;
+        let (order, name) = match file_name.strip_prefix(GONE) {
+            Some(rest) => rest.split_once('-').map(|(number, name)| (number.parse().unwrap_or(0), name))?,
+            None => (u64::MAX, file_name.strip_prefix(NEW)?),
+        };
+        Some(Self { name: name.to_owned(), order, path })
     }
 }
 
@@ -248,6 +273,25 @@ mod tests {
         paths.repair(std::slice::from_ref(&kept)).unwrap();
         assert_eq!(names(&paths), ["kept-one"]);
         assert_eq!(fs::read_to_string(paths.data(&kept.name).join("file")).unwrap(), "text");
+    }
+
+    #[test]
+    fn a_volume_never_gets_the_files_of_a_removed_one_of_its_name() {
+        for is_being_removed in [false, true] {
+            let (_dir, paths) = here();
+            let volume = volume("data");
+            for file in (0..12).map(|number| format!("removed-{number}")).chain(["current".to_owned()]) {
+                paths.prepare(&volume.name).unwrap();
+                fs::write(paths.new_data(&volume.name).join(&file), "").unwrap();
+                if file != "current" || is_being_removed {
+                    paths.publish(&volume.name).unwrap();
+                    paths.doom(&volume.name).unwrap();
+                }
+            }
+            paths.repair(std::slice::from_ref(&volume)).unwrap();
+            assert_eq!(names(&paths), ["data"]);
+            assert!(paths.data(&volume.name).join("current").exists());
+        }
     }
 
     #[test]
