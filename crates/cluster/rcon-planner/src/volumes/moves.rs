@@ -124,15 +124,16 @@ pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -
     let arrived = copies.iter().copied().find(|copy| copy.node() == Some(to));
     if !from.is_empty() {
         let named = copy_on(state, name, from)?.filter(|copy| !copy.external);
-        let has_left = || state.node_by_reference(from).is_ok_and(|(node, _)| state.reported_volume(name, node).is_none());
-        // A hand-over makes its source the standby, which removes its own copy later.
-        let standby = state.replication_of(name, to).and_then(v1::Replication::standby);
-        let has_handed_over = || state.node_by_reference(from).is_ok_and(|(node, _)| Some(node) == standby);
+        let (origin, replication) = (state.node_by_reference(from).ok().map(|(node, _)| node), state.replication_of(name, to));
+        // A hand-over leaves an obsolete copy on its source, and makes that the standby.
+        let is_standby = replication.and_then(v1::Replication::standby).is_some_and(|standby| Some(standby) == origin);
+        let has_left = |origin: NodeId| {
+            state.reported_volume(name, origin).is_none() && replication.is_none_or(|record| record.nodes().any(|node| node == origin))
+        };
         return Ok(match named {
             Some(copy) if copy.is_current() => Some(copy),
-            _ if has_handed_over() => arrived,
-            Some(copy) => arrived.filter(|_| copy.moved_generation.is_some()),
-            None => arrived.filter(|_| has_left()),
+            Some(copy) => arrived.filter(|_| copy.moved_generation.is_some() || is_standby),
+            None => arrived.filter(|_| origin.is_some_and(has_left)),
         });
     }
     let is_unfinished =

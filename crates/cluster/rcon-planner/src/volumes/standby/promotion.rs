@@ -187,7 +187,7 @@ impl Standbys<'_> {
         Ok(with_nodes(record, self.copy(name, from)?.node(), standby))
     }
 
-    /// The reference to the node whose copy is meant. That of a move may have reached the destination since the move was planned.
+    /// Names the node whose copy is meant. A move's volume may have reached its destination since the move was planned.
     fn origin(self, request: &v1::PromoteVolumeRequest, named: Option<NodeId>) -> Result<String, Failure> {
         let source = match named.filter(|_| request.is_move && !request.from_node.is_empty()) {
             Some(to) => moves::source(self.state, &request.volume, &request.from_node, to)?,

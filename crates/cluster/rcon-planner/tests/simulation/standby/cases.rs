@@ -122,6 +122,22 @@ fn a_move_that_names_its_source_can_be_run_again_at_each_step_of_its_hand_over()
 }
 
 #[test]
+fn a_move_to_the_primary_from_a_node_that_did_not_hand_it_the_volume_is_no_repetition() {
+    let mut world = World::running(true);
+    world.power_off(3);
+    world.expect(&[1], (1, 2));
+    world.node(2).host.volumes.insert(VOLUME.to_owned(), Volume::new(1));
+    world.expect(&[1], (1, 2));
+    for from in ["h2", "h3"] {
+        let plan = begin_move(&world.log.state, VOLUME, from, node_id(1), world.log.now_ms).unwrap();
+        assert_eq!(plan.answer.phase(), v1::VolumeMovePhase::Unrecorded, "from {from}");
+        world
+            .promote(v1::PromoteVolumeRequest { node: "h1".into(), from_node: from.into(), is_move: true, ..Default::default() })
+            .unwrap_err();
+    }
+}
+
+#[test]
 fn a_standby_that_is_down_for_an_hour_is_replaced() {
     let mut world = World::running(true);
     world.power_off(2);
