@@ -291,13 +291,20 @@ impl Inner {
             Err(holders) => return Ok(Err(self.names_of(holders))),
         };
         let (volumes, taken) = (self.volumes.clone(), name.clone());
-        match self.with_reserve(move || volumes.paths.doom(&taken)).await {
-            Ok(dir) => Ok(Ok(Doomed { volume, dir })),
+        let doomed = match self.with_reserve(move || volumes.paths.doom(&taken)).await {
+            Ok(dir) => Doomed { volume, dir },
             Err(error) => {
                 self.volumes.table.insert(volume);
-                Err(error)
+                return Err(error);
             }
+        };
+        // Before the record goes, or else a power loss would leave a directory that nobody knows.
+        let volumes = self.volumes.clone();
+        if let Err(error) = self.with_reserve(move || volumes.paths.sync_root()).await {
+            self.restore_volumes(vec![doomed]).await;
+            return Err(error);
         }
+        Ok(Ok(doomed))
     }
 
     /// Takes away the anonymous volumes that only this container has. One that cannot be taken stays, and is said in the log.

@@ -78,7 +78,7 @@ impl VolumePaths {
         make_data(&self.new_dir(name))
     }
 
-    /// Gives a prepared volume the mark of a replica; on disk when this returns.
+    /// Gives a prepared volume the mark of a replica, and syncs the mark.
     pub(crate) fn mark_prepared(&self, name: &VolumeName, replica: u64) -> Result<(), EngineError> {
         Marks::new(self.new_dir(name)).set_replica(Some(replica))
     }
@@ -133,11 +133,12 @@ impl VolumePaths {
         sync(&self.dir(name)).and_then(|()| sync(&self.root))
     }
 
-    /// Takes a volume's name from its directory; returns where it waits for its removal. On disk when this returns, or else a power
-    /// loss after the removal of the record would leave a directory that nobody knows.
+    /// Takes a volume's name from its directory; returns where it waits for its removal.
     pub(crate) fn doom(&self, name: &VolumeName) -> Result<PathBuf, EngineError> {
         let dir = self.dir(name);
         unmount(&dir.join("_data"))?;
+        // What a failed creation has left would pass for the latest directory.
+        self.discard(name)?;
         loop {
             let doomed = self.root.join(format!("{GONE}{}-{name}", self.next.fetch_add(1, Ordering::Relaxed)));
             match fs::rename(&dir, &doomed) {
@@ -145,11 +146,7 @@ impl VolumePaths {
                 Err(error) if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists) => {}
                 // Somebody removed it by hand.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(doomed),
-                Err(error) => return Err(EngineError::io("remove", dir)(error)),
-                Ok(()) => {
-                    let Err(error) = self.sync_root() else { return Ok(doomed) };
-                    return self.restore(name, &doomed).and(Err(error));
-                }
+                other => return other.map(|()| doomed).map_err(EngineError::io("remove", dir)),
             }
         }
     }
@@ -285,6 +282,7 @@ mod tests {
                 fs::write(paths.new_data(&volume.name).join(&file), "").unwrap();
                 if file != "current" || is_being_removed {
                     paths.publish(&volume.name).unwrap();
+                    make_data(&paths.new_dir(&volume.name)).unwrap();
                     paths.doom(&volume.name).unwrap();
                 }
             }
