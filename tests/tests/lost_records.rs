@@ -60,11 +60,13 @@ fn what_was_removed_just_before_a_power_loss_does_not_return_without_its_record(
     let cluster = Cluster::hosts_with(vec![HostOptions { data: DataDisk::WriteBack { mebibytes: 256 }, ..HostOptions::default() }]);
     cluster.import_image("h1");
     let h1 = cluster.rconctl("h1");
-    h1.run(&["run", "--rm", "--network", "none", "-v", "named:/data", IMAGE, "touch", "/data/file"]).unwrap();
+    h1.line(&format!("run --rm --network none -v named:/data -v unused:/other {IMAGE} touch /data/file /other/file")).unwrap();
     h1.run(&["run", "--name", "db", "--network", "none", "-v", "/data", IMAGE, "touch", "/data/file"]).unwrap();
     let data = cluster.lab.status().unwrap().hosts[0].data_dir.display().to_string();
     let shell = |script: &str| cluster.lab.run("h1", &["sh", "-ec", &format!("cd {data}; {script}")]).unwrap().success().unwrap();
-    for (removal, volumes) in [("volume rm named", 1), ("rm --volumes db", 0), (&format!("image rm {IMAGE}"), 0)] {
+    for (removal, volumes) in
+        [("volume rm named", 2), ("volume prune --all --force", 1), ("rm --volumes db", 0), (&format!("image rm {IMAGE}"), 0)]
+    {
         shell("sync -f .");
         h1.line(removal).unwrap();
         cluster.lab.off("h1").unwrap();
