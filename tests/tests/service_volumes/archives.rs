@@ -54,7 +54,8 @@ fn a_move_fills_an_empty_volume_names_what_it_drops_and_recognises_its_own_copy(
     h1("echo 1 >a; tar -c a | rconctl volume import spare; rconctl volume export spare | rconctl volume import --node h2 spare");
     assert_eq!(h1("rconctl volume move spare h2"), "spare");
     assert_eq!(h1("rconctl volume move spare h2 || echo $?"), "error: volume `spare` is already on node `h2`\n1");
-    assert_eq!(h1("rconctl volume move --from h1 spare h2 || echo $?"), "error: no node has a volume `spare`\n1");
+    let missing = "error: node `h1` has no volume `spare`\n  hint: `rconctl volume ls --cluster` shows where the volumes are\n1";
+    assert_eq!(h1("rconctl volume move --from h1 spare h2 || echo $?"), missing);
     h1("rconctl volume create spare; rconctl volume move spare h1");
     wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "spare h1"]);
     assert_eq!(h1("rconctl volume export spare | tar -xO"), "1");

@@ -4,7 +4,7 @@ use rcon_lab::HostOptions;
 use rcon_proto::volumes::VOLUMES_LEVEL;
 use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
 
-use super::{archives::shell, cluster, create_on_h2, wait_for_db};
+use super::{archives::shell, cluster, create, create_on_h2, wait_for_db};
 
 #[test]
 fn a_move_stops_no_task_if_the_destination_has_a_writer_or_lacks_its_disk() {
@@ -73,5 +73,18 @@ fn a_move_that_has_left_a_pinned_slot_behind_is_finished_once() {
 
     h1.line("volume move --from h2 data h1").unwrap();
     wait_for_db(h1, "h1", 2);
-    assert!(h1.line("volume move --from h2 data h1").unwrap_err().to_string().contains("no node has a volume"));
+    assert!(h1.line("volume move --from h2 data h1").unwrap_err().to_string().contains("node `h2` has no volume `data`"));
+}
+
+#[test]
+fn a_move_does_not_succeed_with_the_volume_of_another_replica() {
+    let Some(cluster) = cluster(3) else { return };
+    let (manager, h1) = (cluster.rconctl("h1"), |script: &str| shell(&cluster, "h1", script));
+    create(manager, "db", "--replicas 2 --replicas-max-per-node 1 --constraint node.role==worker");
+    manager.wait_for_tasks("db", 2);
+    h1("rconctl service update --detach --constraint-rm node.role==worker db; rconctl volume move --from h3 data h1");
+    h1("rconctl volume move --from h3 data h1");
+    let said = h1("! rconctl volume move --from h3 data h2");
+    assert!(said.contains("node `h3` has no volume `data`"), "{said}");
+    assert_eq!(h1("rconctl volume ls --cluster --format {{.Node}}"), "h1\nh2");
 }

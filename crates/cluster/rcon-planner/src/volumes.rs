@@ -11,6 +11,7 @@ mod inventory;
 mod listing;
 mod lost_history;
 mod mounts;
+mod move_source;
 mod moves;
 mod name_clashes;
 mod needed;

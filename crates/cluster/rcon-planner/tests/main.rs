@@ -10,6 +10,7 @@ mod parsing;
 mod pins;
 mod policy;
 mod rejections;
+mod repeated_moves;
 mod restarts;
 mod rollback_target;
 mod scaling;

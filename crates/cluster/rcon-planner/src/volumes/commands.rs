@@ -70,7 +70,9 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     let inherited = own.or(replaced.first().copied()).cloned().unwrap_or_default();
     // A new id sets it apart from its clones.
     let id = intact.filter(|copy| !copy.cloned).map_or(0, |copy| copy.id);
-    let mut copy = v1::VolumeCopy { id, creator: inherited.creator, reset: inherited.reset, used: true, ..record(state, name, node) };
+    let moved_from = intact.map(|copy| copy.moved_from.clone()).unwrap_or_default();
+    let mut copy =
+        v1::VolumeCopy { id, moved_from, creator: inherited.creator, reset: inherited.reset, used: true, ..record(state, name, node) };
     copy.observe(reported);
     let mut change = Change::new(state, name);
     let claims = replaced.iter().flat_map(|copy| state.claims_on(name, copy.node()));
@@ -88,9 +90,8 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     replaced.iter().for_each(|copy| change.give_up(copy));
     change.give_up_unrecorded(unrecorded, Some(node));
     change.check_global_services()?;
-    // What a move has left behind may be removed only for the copy that it made.
-    let originals = state.volume_copies(name).filter(|(other, old)| *other != node && old.moved_generation.is_some());
-    change.decision.edit.copies.extend(originals.map(|(_, old)| obsolete(state, old)).chain([copy]));
+    change.keep_originals(Some(node));
+    change.decision.edit.copies.push(copy);
     if is_empty {
         change.decision.answer.warnings.push(format!("volume `{name}` on node {} has no data", node_name(state, name, node)));
     }
@@ -149,6 +150,7 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
         return Err(unknown_volume(name, &whose));
     }
+    change.keep_originals(None);
     Ok(change.decision)
 }
 
@@ -190,6 +192,12 @@ impl<'a> Change<'a> {
         let moves_along =
             |other: &&v1::VolumeCopy| other.destination().is_some() && other.move_id == copy.move_id && other.name != copy.name;
         self.decision.edit.copies.extend(self.state.volume_copies_on(node).filter(moves_along).map(super::moves::at_rest));
+    }
+
+    /// What a move has left behind may be removed only for the copy that it made, which this command may replace.
+    fn keep_originals(&mut self, except: Option<NodeId>) {
+        let originals = self.state.volume_copies(self.name).filter(|(node, old)| Some(*node) != except && old.moved_generation.is_some());
+        self.decision.edit.copies.extend(originals.map(|(_, old)| obsolete(self.state, old)));
     }
 
     /// A node has one volume of a name, so a slot that fits only where the old one is gets no new one until that is removed.

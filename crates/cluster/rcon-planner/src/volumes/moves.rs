@@ -14,9 +14,10 @@ use rcon_state::{Slot, State};
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::{
-    commands::{Decision, check_name_on, check_ready, copy_on, current_copies, is_unavailable, obsolete, record, several},
+    commands::{Decision, check_name_on, check_ready, is_unavailable, obsolete, record},
     listing::node_name,
     mounts,
+    move_source::{node_of_original, source},
     tasks::is_down,
 };
 use crate::scheduler::Room;
@@ -101,6 +102,8 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
     for (copy, volume) in moved.volumes.iter().filter_map(|volume| Some((state.volume_copy(&volume.name, from)?, volume))) {
         let there = record(state, &copy.name, to);
         let exists = copy.exists || volume.generation.is_some();
+        let (moved_from, successor_created_ms) =
+            if state.has_copy_ids() { (id_bytes(from), volume.created_ms) } else { Default::default() };
         edit.copies.push(v1::VolumeCopy {
             node_id: there.node_id,
             hostname: there.hostname,
@@ -109,39 +112,14 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
             id: 0,
             stored_id: 0,
             cloned: false,
+            moved_from,
             ..at_rest(copy)
         });
-        edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, ..obsolete(state, copy) });
+        edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, successor_created_ms, ..obsolete(state, copy) });
         let claims = state.claims_on(&copy.name, Some(from));
         edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(to), started: true, ..claim.clone() }));
     }
     Ok(edit)
-}
-
-/// The recorded copy that is meant. `None` if the move concerns no slot.
-pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -> Result<Option<&'a v1::VolumeCopy>, Failure> {
-    let copies: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| !copy.external).collect();
-    let arrived = copies.iter().copied().find(|copy| copy.node() == Some(to));
-    if !from.is_empty() {
-        let named = copy_on(state, name, from)?.filter(|copy| !copy.external);
-        let (origin, replication) = (state.node_by_reference(from).ok().map(|(node, _)| node), state.replication_of(name, to));
-        // A hand-over leaves an obsolete copy on its source, and makes that the standby.
-        let is_standby = replication.and_then(v1::Replication::standby).is_some_and(|standby| Some(standby) == origin);
-        let has_left = |origin: NodeId| {
-            state.reported_volume(name, origin).is_none() && replication.is_none_or(|record| record.nodes().any(|node| node == origin))
-        };
-        return Ok(match named {
-            Some(copy) if copy.is_current() => Some(copy),
-            Some(copy) => arrived.filter(|_| copy.moved_generation.is_some() || is_standby),
-            None => arrived.filter(|_| origin.is_some_and(has_left)),
-        });
-    }
-    let is_unfinished =
-        |arrived: &&v1::VolumeCopy| !arrived.is_mountable() || state.volume_copies(name).any(|(_, copy)| copy.moved_generation.is_some());
-    match copies.iter().copied().find(|copy| copy.destination() == Some(to)).or(arrived.filter(is_unfinished)) {
-        None if copies.len() > 1 => Err(several(state, name, &copies)),
-        meant => Ok(meant.or(copies.first().copied())),
-    }
 }
 
 /// For a volume whose copy is on the destination: cancels a move away from there, and names what a move to there has left on its source.
@@ -156,7 +134,7 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
         let hint = "`rconctl volume ls --cluster` shows its copies, and `rconctl volume adopt` chooses another";
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     }
-    if let Some((from, _)) = state.volume_copies(name).find(|(node, old)| old.moved_generation.is_some() && state.node(*node).is_some()) {
+    if let Some(from) = node_of_original(state, copy).filter(|from| state.node(*from).is_some()) {
         let left = |copy: &&v1::VolumeCopy| {
             let generation = Some(state.volume_copy(&copy.name, from)?.moved_generation?);
             Some(v1::MovedVolume { name: copy.name.clone(), generation, created_ms: copy.created_ms, ..v1::MovedVolume::default() })

@@ -128,7 +128,7 @@ impl Cluster {
         }
     }
 
-    fn carry_out<A>(&mut self, decision: Decision<A>) -> A {
+    pub fn carry_out<A>(&mut self, decision: Decision<A>) -> A {
         self.log.apply(vec![Op::EditVolumes(decision.edit)]);
         decision.answer
     }

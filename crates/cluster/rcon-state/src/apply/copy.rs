@@ -28,7 +28,7 @@ impl Transition {
             // A backup replaces a copy that is missing. Older nodes do not say where the files come from.
             let is_restored = !is_same && copy.used && volume.has_files() && (volume.imported || !state.stores_copy_ids(node));
             if is_restored {
-                (copy.id, copy.cloned) = (0, false);
+                (copy.id, copy.cloned, copy.moved_from) = (0, false, Default::default());
             }
             if copy.is_current() {
                 (copy.exists, copy.external) = (true, volume.is_external());

@@ -10,7 +10,8 @@ use super::{GRACE_MS, Standbys, Started, first_volume, host, refusal, slots::use
 use crate::volumes::{
     Decision,
     commands::{self, check_ready, obsolete},
-    moves::{self, arrivals, describe},
+    move_source,
+    moves::{arrivals, describe},
 };
 
 const ACCEPT_LOSS: &str = "add --accept-loss to promote it anyway";
@@ -190,7 +191,7 @@ impl Standbys<'_> {
     /// Names the node whose copy is meant. A move's volume may have reached its destination since the move was planned.
     fn origin(self, request: &v1::PromoteVolumeRequest, named: Option<NodeId>) -> Result<String, Failure> {
         let source = match named.filter(|_| request.is_move && !request.from_node.is_empty()) {
-            Some(to) => moves::source(self.state, &request.volume, &request.from_node, to)?,
+            Some(to) => move_source::source(self.state, &request.volume, &request.from_node, to)?,
             None => None,
         };
         Ok(source.and_then(v1::VolumeCopy::node).map_or_else(|| request.from_node.clone(), |node| node.to_string()))
@@ -237,8 +238,11 @@ impl Standbys<'_> {
             let v1::VolumeCopy { creator, reset, may_be_empty, .. } = replaced.cloned().unwrap_or_default();
             // A snapshot may be older than the first files, but one of a volume that has lost them must not pass for a new volume.
             let had_files = replaced.is_some_and(|copy| copy.had_files && (standby.is_some() || state.is_copy_missing(copy)));
+            // Only a complete hand-over counts as a move, and only that makes the old primary the standby.
+            let moved_from = standby.map(id_bytes).unwrap_or_default();
+            let promoted = commands::record(state, name, node);
             edit.copies.extend(replaced.map(|copy| obsolete(state, copy)));
-            edit.copies.push(v1::VolumeCopy { creator, reset, may_be_empty, had_files, used: true, ..commands::record(state, name, node) });
+            edit.copies.push(v1::VolumeCopy { creator, reset, may_be_empty, had_files, moved_from, used: true, ..promoted });
             let claims = state.claims_on(name, replaced.and_then(v1::VolumeCopy::node));
             edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() }));
         }

@@ -126,9 +126,11 @@ fn a_move_to_the_primary_from_a_node_that_did_not_hand_it_the_volume_is_no_repet
     let mut world = World::running(true);
     world.power_off(3);
     world.expect(&[1], (1, 2));
-    world.node(2).host.volumes.insert(VOLUME.to_owned(), Volume::new(1));
-    world.expect(&[1], (1, 2));
-    for from in ["h2", "h3"] {
+    for from in ["h3", "h2", "h3"] {
+        if from == "h2" {
+            world.node(2).host.volumes.insert(VOLUME.to_owned(), Volume::new(1));
+            world.expect(&[1], (1, 2));
+        }
         let plan = begin_move(&world.log.state, VOLUME, from, node_id(1), world.log.now_ms).unwrap();
         assert_eq!(plan.answer.phase(), v1::VolumeMovePhase::Unrecorded, "from {from}");
         world

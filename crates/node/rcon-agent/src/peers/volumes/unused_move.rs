@@ -24,7 +24,10 @@ impl ClusterVolumes {
         {
             return Ok(arrived);
         }
-        let (from, volume) = self.holder(named.map_or_else(|| members.clone(), |from| vec![from.clone()]), &asked.volume, to).await?;
+        let (from, volume) = match named {
+            Some(from) => (from.clone(), self.source_volume(from, &asked.volume).await?),
+            None => self.holder(members.clone(), &asked.volume, to).await?,
+        };
         check(&volume, to)?;
         let existing = self.volume_on(to, &volume.name).await?.filter(|there| has_its_files(there) && there.is_empty != Some(true));
         let now_ms = UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(0));
@@ -81,6 +84,15 @@ impl ClusterVolumes {
             let message = format!("volume `{volume}` is on node `{to}` now, but tasks that use it are still bound to `{from}`");
             failure.during(message).hint(format!("when the managers answer again, run `rconctl volume move --from {from} {volume} {to}`"))
         })
+    }
+
+    /// The volume on the node that `--from` names.
+    async fn source_volume(&self, from: &Member, name: &str) -> Result<v1::VolumeView, Failure> {
+        let volume = self.volume_on(from, name).await?.ok_or_else(|| {
+            Failure::new(FailureKind::NotFound, format!("node `{}` has no volume `{name}`", from.hostname))
+                .hint("`rconctl volume ls --cluster` shows where the volumes are")
+        })?;
+        Ok(v1::VolumeView { node: from.hostname.clone(), ..volume })
     }
 
     /// The one node that has a volume of this name. The destination, and then empty volumes, count only if there is no other.
