@@ -18,6 +18,11 @@ fn plan(cluster: &Cluster, from: &str, to: u16) -> Result<v1::VolumeMove, Failur
     begin_move(&cluster.log.state, "data", from, node_id(to), cluster.log.now_ms).map(|decision| decision.answer)
 }
 
+/// The volumes whose originals a repeated move would remove.
+fn originals(cluster: &Cluster, from: &str, to: u16) -> Vec<String> {
+    plan(cluster, from, to).unwrap().volumes.into_iter().map(|volume| volume.name).collect()
+}
+
 /// Commits a move, and leaves its original.
 fn commit_move(cluster: &mut Cluster, from: &str, to: u16) {
     let mut moved = cluster.carry_out(begin_move(&cluster.log.state, "data", from, node_id(to), cluster.log.now_ms).unwrap());
@@ -88,6 +93,81 @@ fn an_original_is_not_removed_for_a_backup_that_replaced_its_copy() {
     commit_move(&mut cluster, "h1", 2);
     cluster.put_volume(2, "data", VolumeContent::Data);
     assert!(plan(&cluster, "", 2).unwrap().volumes.is_empty());
+}
+
+#[test]
+fn an_original_is_not_removed_for_files_that_were_put_into_its_emptied_copy() {
+    type Step = fn(&mut v1::NodeVolume);
+    let import: Step = |volume| (volume.content, volume.copy_id, volume.imported) = (VolumeContent::Data.into(), 0, true);
+    let lose_files: Step = |volume| volume.set_content(VolumeContent::Lost);
+    let lose_directory: Step = |volume| (volume.content, volume.copy_id) = (VolumeContent::Lost.into(), 0);
+    let copy_by_hand: Step = |volume| volume.set_content(VolumeContent::Data);
+    let cases = [vec![import], vec![lose_files, import], vec![lose_directory, import], vec![lose_files, copy_by_hand]];
+    for (case, steps) in cases.into_iter().enumerate() {
+        let mut cluster = running(1, COPY_IDS_LEVEL);
+        commit_move(&mut cluster, "h1", 2);
+        cluster.remove_service("web");
+        cluster.run(30);
+        assert_eq!(originals(&cluster, "", 2), ["data"]);
+        for step in steps {
+            step(cluster.disks.get_mut(&2).unwrap().get_mut("data").unwrap());
+            cluster.run(1);
+        }
+        assert!(originals(&cluster, "", 2).is_empty(), "case {case}");
+        assert_eq!(plan(&cluster, "h1", 2).unwrap().phase(), Unrecorded, "case {case}");
+    }
+}
+
+#[test]
+fn each_original_of_a_slot_is_removed_only_for_its_own_copy() {
+    let mut cluster = Cluster::at_level(1, COPY_IDS_LEVEL);
+    cluster.create(web(1).volume("local").named_volume("logs", "local"));
+    cluster.run(10);
+    cluster.add_node(2);
+    commit_move(&mut cluster, "h1", 2);
+    assert_eq!(originals(&cluster, "", 2), ["data", "logs"]);
+    cluster.put_volume(2, "logs", VolumeContent::Data);
+    assert_eq!(originals(&cluster, "", 2), ["data"]);
+}
+
+#[test]
+fn a_move_is_finished_after_the_volume_of_another_replica_was_given_up() {
+    for (level, adopts) in LEVELS.into_iter().flat_map(|level| [(level, false), (level, true)]) {
+        let mut cluster = running(2, level);
+        commit_move(&mut cluster, "h1", 3);
+        if adopts {
+            cluster.put_volume(4, "data", VolumeContent::Data);
+            cluster.adopt("data", 4, "h2").unwrap();
+        } else {
+            cluster.forget("data", "h2", "").unwrap();
+        }
+        cluster.run(30);
+        assert_eq!(originals(&cluster, "h1", 3), ["data"], "level {level}, adopts: {adopts}");
+    }
+}
+
+#[test]
+fn an_original_on_a_removed_node_does_not_hide_a_later_one() {
+    for level in LEVELS {
+        let mut cluster = running(1, level);
+        commit_move(&mut cluster, "h1", 2);
+        cluster.remove_node(1);
+        commit_move(&mut cluster, "h2", 3);
+        assert_eq!(originals(&cluster, "h2", 3), ["data"], "level {level}");
+    }
+}
+
+#[test]
+fn a_move_is_finished_after_its_source_has_joined_again() {
+    let mut cluster = running(2, COPY_IDS_LEVEL);
+    commit_move(&mut cluster, "h1", 3);
+    cluster.remove_node(1);
+    cluster.add_node(6);
+    cluster.log.describe_node(6, |description| description.hostname = "h1".into());
+    cluster.disks.insert(6, cluster.disks[&1].clone());
+    cluster.run(5);
+    assert_eq!(plan(&cluster, "h1", 3).unwrap().from_node_id, node_id(6).to_bytes()[..]);
+    assert_eq!(plan(&cluster, "h1", 2).unwrap().phase(), Unrecorded);
 }
 
 #[test]

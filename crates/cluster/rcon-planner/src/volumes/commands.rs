@@ -16,6 +16,7 @@ use super::{
     listing::{hostname, node_list, node_name},
     lost_history::later_node,
     mounts,
+    move_source::is_original_of,
     resolver::Resolver,
     survey::former_node,
     tasks::is_down,
@@ -90,8 +91,8 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     replaced.iter().for_each(|copy| change.give_up(copy));
     change.give_up_unrecorded(unrecorded, Some(node));
     change.check_global_services()?;
-    change.keep_originals(Some(node));
     change.decision.edit.copies.push(copy);
+    change.keep_originals();
     if is_empty {
         change.decision.answer.warnings.push(format!("volume `{name}` on node {} has no data", node_name(state, name, node)));
     }
@@ -150,7 +151,7 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
         return Err(unknown_volume(name, &whose));
     }
-    change.keep_originals(None);
+    change.keep_originals();
     Ok(change.decision)
 }
 
@@ -194,10 +195,14 @@ impl<'a> Change<'a> {
         self.decision.edit.copies.extend(self.state.volume_copies_on(node).filter(moves_along).map(super::moves::at_rest));
     }
 
-    /// What a move has left behind may be removed only for the copy that it made, which this command may replace.
-    fn keep_originals(&mut self, except: Option<NodeId>) {
-        let originals = self.state.volume_copies(self.name).filter(|(node, old)| Some(*node) != except && old.moved_generation.is_some());
-        self.decision.edit.copies.extend(originals.map(|(_, old)| obsolete(self.state, old)));
+    /// What a move has left behind stays removable only if this command does not change the copy that the move has made.
+    fn keep_originals(&mut self) {
+        let (state, name, edited) = (self.state, self.name, &mut self.decision.edit.copies);
+        let is_unchanged = |copy: &&v1::VolumeCopy| !edited.iter().any(|new| new.name == name && new.node_id == copy.node_id);
+        let unchanged: Vec<&v1::VolumeCopy> = state.volume_copies(name).map(|(_, copy)| copy).filter(is_unchanged).collect();
+        let has_successor = |old: &v1::VolumeCopy| unchanged.iter().any(|copy| copy.is_current() && is_original_of(state, old, copy));
+        let kept = unchanged.iter().filter(|old| old.moved_generation.is_some() && !has_successor(old));
+        edited.extend(kept.map(|old| obsolete(state, old)));
     }
 
     /// A node has one volume of a name, so a slot that fits only where the old one is gets no new one until that is removed.

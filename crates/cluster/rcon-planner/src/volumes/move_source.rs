@@ -37,17 +37,20 @@ pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -
     })
 }
 
-/// The node that still holds the original of a moved copy.
+/// The member of the cluster that still holds the original of a moved copy.
 pub(super) fn node_of_original(state: &State, copy: &v1::VolumeCopy) -> Option<NodeId> {
-    state.volume_copies(&copy.name).find(|(_, old)| is_original_of(state, old, copy)).map(|(node, _)| node)
+    state
+        .volume_copies(&copy.name)
+        .find(|(node, old)| state.node(*node).is_some() && is_original_of(state, old, copy))
+        .map(|(node, _)| node)
 }
 
 /// Whether a move has made `copy` of `old`, so that it may remove that.
-fn is_original_of(state: &State, old: &v1::VolumeCopy, copy: &v1::VolumeCopy) -> bool {
+pub(super) fn is_original_of(state: &State, old: &v1::VolumeCopy, copy: &v1::VolumeCopy) -> bool {
     old.moved_generation.is_some()
         && match old.successor_created_ms {
             0 => old.node().is_some_and(|node| is_inferred_successor(state, copy, node)),
-            // A backup that is imported into the moved volume keeps its creation time, but not its origin.
+            // A copy that has lost its files keeps its creation time, but not its origin.
             created_ms => created_ms == copy.created_ms && !copy.moved_from.is_empty(),
         }
 }

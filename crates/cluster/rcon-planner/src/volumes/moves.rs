@@ -17,7 +17,7 @@ use super::{
     commands::{Decision, check_name_on, check_ready, is_unavailable, obsolete, record},
     listing::node_name,
     mounts,
-    move_source::{node_of_original, source},
+    move_source::{is_original_of, node_of_original, source},
     tasks::is_down,
 };
 use crate::scheduler::Room;
@@ -134,9 +134,9 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
         let hint = "`rconctl volume ls --cluster` shows its copies, and `rconctl volume adopt` chooses another";
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     }
-    if let Some(from) = node_of_original(state, copy).filter(|from| state.node(*from).is_some()) {
+    if let Some(from) = node_of_original(state, copy) {
         let left = |copy: &&v1::VolumeCopy| {
-            let generation = Some(state.volume_copy(&copy.name, from)?.moved_generation?);
+            let generation = state.volume_copy(&copy.name, from).filter(|old| is_original_of(state, old, copy))?.moved_generation;
             Some(v1::MovedVolume { name: copy.name.clone(), generation, created_ms: copy.created_ms, ..v1::MovedVolume::default() })
         };
         (answer.from_node_id, answer.volumes) = (id_bytes(from), copies.iter().filter_map(left).collect());

@@ -27,8 +27,13 @@ impl Transition {
             let is_same = state.is_same_copy(&copy, node, volume);
             // A backup replaces a copy that is missing. Older nodes do not say where the files come from.
             let is_restored = !is_same && copy.used && volume.has_files() && (volume.imported || !state.stores_copy_ids(node));
+            // An import replaces the stored id, also in a volume that is otherwise the same.
+            let has_lost_files = copy.stored_id != 0 && (volume.copy_id == 0 || !state.is_intact_copy(&copy, node, volume));
+            if is_restored || has_lost_files {
+                copy.moved_from.clear();
+            }
             if is_restored {
-                (copy.id, copy.cloned, copy.moved_from) = (0, false, Default::default());
+                (copy.id, copy.cloned) = (0, false);
             }
             if copy.is_current() {
                 (copy.exists, copy.external) = (true, volume.is_external());
