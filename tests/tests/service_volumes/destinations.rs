@@ -76,6 +76,46 @@ fn a_move_that_has_left_a_pinned_slot_behind_is_finished_once() {
     assert!(h1.line("volume move --from h2 data h1").unwrap_err().to_string().contains("node `h2` has no volume `data`"));
 }
 
+/// Moves the volume of `db` from h2 to h1 and stops the service. The original stays, because a mount point cannot be renamed.
+fn move_and_leave_the_original(cluster: &Cluster) {
+    let directory = "$(dirname $(rconctl volume inspect -f {{.Mountpoint}} data))";
+    create_on_h2(cluster, "");
+    shell(cluster, "h2", &format!("mount --bind {directory} {directory}"));
+    let said = shell(cluster, "h1", "rconctl volume move data h1; rconctl service scale db=0");
+    assert!(said.contains("stays on node h2"), "{said}");
+    shell(cluster, "h2", &format!("umount {directory}"));
+}
+
+const DELETE_FILES: &str = "rm $(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/starts";
+
+#[test]
+fn a_repeated_move_removes_the_original_of_an_intact_copy() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_the_original(&cluster);
+    shell(&cluster, "h1", "rconctl volume move data h1");
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
+}
+
+#[test]
+fn a_repeated_move_keeps_the_original_of_a_copy_that_was_just_emptied() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = |script: &str| shell(&cluster, "h1", script);
+    move_and_leave_the_original(&cluster);
+    let said = h1(&format!("{DELETE_FILES}; ! rconctl volume move data h1"));
+    assert!(said.contains("`rconctl volume adopt"), "{said}");
+    h1("rconctl volume adopt --from h1 data h2; rconctl service scale db=1");
+    wait_for_db(cluster.rconctl("h1"), "h2", 2);
+}
+
+#[test]
+fn a_repeated_move_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = |script: &str| shell(&cluster, "h1", script);
+    move_and_leave_the_original(&cluster);
+    h1(&format!("{DELETE_FILES}; echo old >starts; tar -c starts | rconctl volume import --node h1 data; rconctl volume move data h1"));
+    assert_eq!(h1("rconctl volume export --node h2 data 2>/dev/null | tar -xO"), "started");
+}
+
 #[test]
 fn a_move_does_not_succeed_with_the_volume_of_another_replica() {
     let Some(cluster) = cluster(3) else { return };

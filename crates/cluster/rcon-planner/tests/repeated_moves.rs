@@ -119,6 +119,21 @@ fn an_original_is_not_removed_for_files_that_were_put_into_its_emptied_copy() {
 }
 
 #[test]
+fn an_original_is_not_removed_if_its_copy_lost_its_files_before_it_stored_an_id() {
+    let mut cluster = running(1, COPY_IDS_LEVEL);
+    let mut moved = cluster.begin_move("data", 2).unwrap();
+    cluster.run(30);
+    cluster.copy(&mut moved, 2);
+    cluster.end_move(&moved, true).unwrap();
+    cluster.remove_service("web");
+    for content in [VolumeContent::Lost, VolumeContent::Data] {
+        cluster.disks.get_mut(&2).unwrap().get_mut("data").unwrap().set_content(content);
+        cluster.run(1);
+    }
+    assert!(originals(&cluster, "", 2).is_empty());
+}
+
+#[test]
 fn each_original_of_a_slot_is_removed_only_for_its_own_copy() {
     let mut cluster = Cluster::at_level(1, COPY_IDS_LEVEL);
     cluster.create(web(1).volume("local").named_volume("logs", "local"));

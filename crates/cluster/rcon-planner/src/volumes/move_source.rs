@@ -50,8 +50,7 @@ pub(super) fn is_original_of(state: &State, old: &v1::VolumeCopy, copy: &v1::Vol
     old.moved_generation.is_some()
         && match old.successor_created_ms {
             0 => old.node().is_some_and(|node| is_inferred_successor(state, copy, node)),
-            // A copy that has lost its files keeps its creation time, but not its origin.
-            created_ms => created_ms == copy.created_ms && !copy.moved_from.is_empty(),
+            created_ms => created_ms == copy.created_ms,
         }
 }
 

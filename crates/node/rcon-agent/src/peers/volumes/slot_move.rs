@@ -41,6 +41,7 @@ pub(super) async fn run(
     if let Some(attempt) = &mut guard.0 {
         attempt.kept = kept;
     }
+    let is_repeated = guard.0.is_none();
     match guard.0.clone() {
         Some(attempt) => plan = attempt.copy_and_commit(asked, guard).await?,
         None if plan.phase() == VolumeMovePhase::Committed => {}
@@ -49,15 +50,31 @@ pub(super) async fn run(
     let (to, mut warnings) = (member(members, &plan.to_node_id)?, plan.warnings.clone());
     for volume in plan.volumes.iter().filter(|volume| volume.generation.is_some()) {
         let arrived = cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(asked, failure))?;
-        if arrived.is_none_or(|arrived| arrived.created_ms != volume.created_ms) {
-            let message = format!("the copy of volume `{}` on node `{}` is gone; the original is kept", volume.name, to.hostname);
-            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("`rconctl volume adopt` uses the original again"));
+        let from = member(members, &plan.from_node_id)?;
+        let Some(arrived) = arrived.filter(|arrived| arrived.created_ms == volume.created_ms) else {
+            return Err(original_is_kept(&volume.name, from, to, "gone"));
+        };
+        // The managers learn that files were deleted only at the node's next scan.
+        if is_repeated && arrived.is_empty == Some(true) {
+            let original = cluster.volume_on(from, &volume.name).await.map_err(|failure| interrupted(asked, failure))?;
+            if original.is_some_and(|original| original.is_empty != Some(true)) {
+                return Err(original_is_kept(&volume.name, from, to, "empty"));
+            }
         }
-        warnings.extend(remove_original(cluster, member(members, &plan.from_node_id)?, volume).await);
+        warnings.extend(remove_original(cluster, from, volume).await);
     }
     let moved =
         cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
     Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
+}
+
+fn original_is_kept(name: &str, from: &Member, to: &Member, condition: &str) -> Failure {
+    let (from, to) = (&from.hostname, &to.hostname);
+    let message = format!("the copy of volume `{name}` on node `{to}` is {condition}; the original is kept");
+    let hint = format!(
+        "`rconctl volume adopt --from {to} {name} {from}` uses the original again, and `rconctl volume rm --node {from} {name}` removes it"
+    );
+    Failure::new(FailureKind::FailedPrecondition, message).hint(hint)
 }
 
 /// Makes the first write. It runs as a task of its own, so that the guard exists even if the caller goes away meanwhile.
