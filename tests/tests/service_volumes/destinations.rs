@@ -117,6 +117,21 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
 }
 
 #[test]
+fn a_repeated_move_of_an_empty_volume_succeeds_while_its_source_is_down() {
+    let Some(cluster) = cluster(2) else { return };
+    let directory = "$(dirname $(rconctl volume inspect -f {{.Mountpoint}} spool))";
+    create_on_h2(&cluster, "--mount src=spool,dst=/spool");
+    shell(&cluster, "h2", &format!("mount --bind {directory} {directory}"));
+    let moved = || {
+        let said = shell(&cluster, "h1", "rconctl volume move spool h1");
+        assert!(said.contains("the old copy of volume `spool` stays on node h2"), "{said}");
+    };
+    moved();
+    cluster.lab.kill("h2", None).unwrap();
+    moved();
+}
+
+#[test]
 fn a_move_does_not_succeed_with_the_volume_of_another_replica() {
     let Some(cluster) = cluster(3) else { return };
     let (manager, h1) = (cluster.rconctl("h1"), |script: &str| shell(&cluster, "h1", script));

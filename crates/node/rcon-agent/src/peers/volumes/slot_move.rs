@@ -56,9 +56,13 @@ pub(super) async fn run(
         };
         // The managers learn that files were deleted only at the node's next scan.
         if is_repeated && arrived.is_empty == Some(true) {
-            let original = cluster.volume_on(from, &volume.name).await.map_err(|failure| interrupted(asked, failure))?;
-            if original.is_some_and(|original| original.is_empty != Some(true)) {
-                return Err(original_is_kept(&volume.name, from, to, "empty"));
+            match is_empty_on(cluster, from, &volume.name).await {
+                Some(true) => {}
+                Some(false) => return Err(original_is_kept(&volume.name, from, to, "empty")),
+                None => {
+                    warnings.push(old_copy_stays(&volume.name, from, "it could not be checked for files, and the new copy has none"));
+                    continue;
+                }
             }
         }
         warnings.extend(remove_original(cluster, from, volume).await);
@@ -66,6 +70,11 @@ pub(super) async fn run(
     let moved =
         cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
     Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
+}
+
+/// Whether a node has no files in a volume of this name. `None` if it does not answer, or runs a release that does not say.
+async fn is_empty_on(cluster: &ClusterVolumes, node: &Member, name: &str) -> Option<bool> {
+    cluster.volume_on(node, name).await.ok()?.map_or(Some(true), |volume| volume.is_empty)
 }
 
 fn original_is_kept(name: &str, from: &Member, to: &Member, condition: &str) -> Failure {
@@ -309,8 +318,12 @@ async fn remove_original(cluster: &ClusterVolumes, from: &Member, volume: &v1::M
     let request =
         v1::RemoveVolumeRequest { volume: volume.name.clone(), force: true, generation: Some(volume.generation?), ..Default::default() };
     let removed = async { cluster.client(from)?.remove(request).await.map_err(status_to_failure) };
-    let (why, name, node) = (removed.await.err()?.message, &volume.name, &from.hostname);
-    Some(format!("the old copy of volume `{name}` stays on node {node} ({why}); `rconctl volume rm --node {node} {name}` removes it"))
+    Some(old_copy_stays(&volume.name, from, &removed.await.err()?.message))
+}
+
+fn old_copy_stays(name: &str, from: &Member, why: &str) -> String {
+    let node = &from.hostname;
+    format!("the old copy of volume `{name}` stays on node {node} ({why}); `rconctl volume rm --node {node} {name}` removes it")
 }
 
 /// Repeats a call to the managers while they have no leader, or other writes keep coming in between.
