@@ -108,6 +108,17 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_was_just_emptied() {
 }
 
 #[test]
+fn a_repeated_move_names_a_command_that_removes_the_original_of_an_emptied_copy() {
+    let Some(cluster) = cluster(2) else { return };
+    let remove = "rconctl volume rm --node h2 data";
+    move_and_leave_the_original(&cluster);
+    let said = shell(&cluster, "h1", &format!("{DELETE_FILES}; ! rconctl volume move data h1"));
+    assert!(said.contains(&format!("`{remove}`")), "{said}");
+    shell(&cluster, "h1", remove);
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
+}
+
+#[test]
 fn a_repeated_move_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
     let Some(cluster) = cluster(2) else { return };
     let h1 = |script: &str| shell(&cluster, "h1", script);

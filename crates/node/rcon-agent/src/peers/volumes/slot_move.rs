@@ -48,6 +48,21 @@ pub(super) async fn run(
         None => return Err(superseded()),
     }
     let (to, mut warnings) = (member(members, &plan.to_node_id)?, plan.warnings.clone());
+    warnings.extend(remove_originals(cluster, asked, &plan, members, is_repeated).await?);
+    let moved =
+        cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
+    Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
+}
+
+/// Removes each original of a committed move after checking its copy. Returns a warning for each that stays.
+async fn remove_originals(
+    cluster: &ClusterVolumes,
+    asked: &v1::MoveVolumeRequest,
+    plan: &v1::VolumeMove,
+    members: &[Member],
+    is_repeated: bool,
+) -> Result<Vec<String>, Failure> {
+    let (to, mut warnings) = (member(members, &plan.to_node_id)?, Vec::new());
     for volume in plan.volumes.iter().filter(|volume| volume.generation.is_some()) {
         let arrived = cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(asked, failure))?;
         let from = member(members, &plan.from_node_id)?;
@@ -67,9 +82,7 @@ pub(super) async fn run(
         }
         warnings.extend(remove_original(cluster, from, volume).await);
     }
-    let moved =
-        cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
-    Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
+    Ok(warnings)
 }
 
 /// Whether a node has no files in a volume of this name. `None` if it does not answer, or runs a release that does not say.
