@@ -151,6 +151,8 @@ impl Inner {
             // Its directory may have been renamed already; remove() renames what is there over an empty name.
             blocking(move || remove_all(&doomed)).await?;
             self.rest(&container).await?;
+            // The stored state may still be `Running`: an automatic removal does not store the exit.
+            container.change(|record| Ok(ContainerRecord { state: ContainerState::Removing, ..record.clone() }))?;
             let volumes = container.record().auto_remove && (was_removed || has_directory);
             return self.remove(&container, &work, volumes).await;
         }

@@ -166,3 +166,21 @@ async fn nobody_waits_while_the_first_limit_of_a_size_has_all_files_counted() {
     assert!(creating.await.unwrap().is_err(), "there is no such image");
     engine.close().await;
 }
+
+#[tokio::test]
+async fn an_interrupted_removal_is_finished_whatever_state_was_last_stored() {
+    use crate::record::ContainerState::{Created, Exited, Removing, Running, Starting};
+    for state in [Created, Exited, Removing, Starting, Running] {
+        let dir = tempfile::tempdir().unwrap();
+        let Some(engine) = engine(&dir).await else { return };
+        // An automatic removal renames the directory without storing the exit first.
+        let record = crate::record::ContainerRecord { state, auto_remove: true, ..record(1, "doomed") };
+        let trash = crate::paths::trash(&options(&dir).data_dir, record.id);
+        engine.inner.put(&record).await.unwrap();
+        engine.close().await;
+        fs::create_dir(trash).unwrap();
+        let again = Engine::open(options(&dir)).await.unwrap();
+        assert!(again.list(ListFilter::All).is_empty(), "{state:?}");
+        again.close().await;
+    }
+}
