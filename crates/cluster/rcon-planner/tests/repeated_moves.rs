@@ -96,44 +96,6 @@ fn an_original_is_not_removed_for_a_backup_that_replaced_its_copy() {
 }
 
 #[test]
-fn an_original_is_not_removed_for_files_that_were_put_into_its_emptied_copy() {
-    type Step = fn(&mut v1::NodeVolume);
-    let import: Step = |volume| (volume.content, volume.copy_id, volume.imported) = (VolumeContent::Data.into(), 0, true);
-    let lose_files: Step = |volume| volume.set_content(VolumeContent::Lost);
-    let lose_directory: Step = |volume| (volume.content, volume.copy_id) = (VolumeContent::Lost.into(), 0);
-    let copy_by_hand: Step = |volume| volume.set_content(VolumeContent::Data);
-    let cases = [vec![import], vec![lose_files, import], vec![lose_directory, import], vec![lose_files, copy_by_hand]];
-    for (case, steps) in cases.into_iter().enumerate() {
-        let mut cluster = running(1, COPY_IDS_LEVEL);
-        commit_move(&mut cluster, "h1", 2);
-        cluster.remove_service("web");
-        cluster.run(30);
-        assert_eq!(originals(&cluster, "", 2), ["data"]);
-        for step in steps {
-            step(cluster.disks.get_mut(&2).unwrap().get_mut("data").unwrap());
-            cluster.run(1);
-        }
-        assert!(originals(&cluster, "", 2).is_empty(), "case {case}");
-        assert_eq!(plan(&cluster, "h1", 2).unwrap().phase(), Unrecorded, "case {case}");
-    }
-}
-
-#[test]
-fn an_original_is_not_removed_if_its_copy_lost_its_files_before_it_stored_an_id() {
-    let mut cluster = running(1, COPY_IDS_LEVEL);
-    let mut moved = cluster.begin_move("data", 2).unwrap();
-    cluster.run(30);
-    cluster.copy(&mut moved, 2);
-    cluster.end_move(&moved, true).unwrap();
-    cluster.remove_service("web");
-    for content in [VolumeContent::Lost, VolumeContent::Data] {
-        cluster.disks.get_mut(&2).unwrap().get_mut("data").unwrap().set_content(content);
-        cluster.run(1);
-    }
-    assert!(originals(&cluster, "", 2).is_empty());
-}
-
-#[test]
 fn each_original_of_a_slot_is_removed_only_for_its_own_copy() {
     let mut cluster = Cluster::at_level(1, COPY_IDS_LEVEL);
     cluster.create(web(1).volume("local").named_volume("logs", "local"));

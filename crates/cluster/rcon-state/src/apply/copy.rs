@@ -58,9 +58,6 @@ impl Transition {
             self.volumes_mut().write_copy(&volume.name, node, None);
             return self.unrecorded_volume_reported(volume, node);
         }
-        if old.is_current() && self.has_lost_files(&old, node, volume) {
-            self.keep_originals(&old);
-        }
         let mut copy = self.observed(old.clone());
         if CopyState::of(&copy) == CopyState::Obsolete && copy.created_ms == 0 {
             copy.created_ms = volume.created_ms;
@@ -68,20 +65,6 @@ impl Transition {
         if copy != old {
             self.store_copy(copy);
             self.decide_again(self.claimants(&volume.name, node).filter(|_| old.external != volume.is_external()).collect());
-        }
-    }
-
-    /// Whether a report shows that a copy's files are gone, or that an import has replaced them and the stored id.
-    fn has_lost_files(&self, copy: &v1::VolumeCopy, node: NodeId, volume: &v1::NodeVolume) -> bool {
-        let has_lost_id = copy.stored_id != 0 && volume.copy_id == 0;
-        has_lost_id || volume.content() == v1::VolumeContent::Lost || !self.state.is_intact_copy(copy, node, volume)
-    }
-
-    /// Keeps a repeated move from removing what it had made this copy of.
-    fn keep_originals(&mut self, copy: &v1::VolumeCopy) {
-        let is_original = |old: &&v1::VolumeCopy| old.successor_created_ms != 0 && old.successor_created_ms == copy.created_ms;
-        for old in self.state.volume_copies(&copy.name).map(|(_, old)| old).filter(is_original).cloned().collect::<Vec<_>>() {
-            self.store_copy(v1::VolumeCopy { moved_generation: None, successor_created_ms: 0, ..old });
         }
     }
 

@@ -101,7 +101,8 @@ impl ClusterVolumes {
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
         let export = v1::ExportVolumeRequest { volume: volume.name.clone(), compression: v1::Compression::Zstd.into(), pause: false };
         let archive = source.export(export).await.map_err(status_to_failure)?.into_inner();
-        let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), created_ms, ..Default::default() };
+        let (name, labels, original_generation) = (volume.name.clone(), volume.labels.clone(), Some(volume.generation));
+        let head = v1::CreateVolumeRequest { name, labels, created_ms, original_generation, ..Default::default() };
         let (sender, messages) = mpsc::channel(PIECES);
         let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
         // Where both failed, the sender's end is the reason.

@@ -282,6 +282,7 @@ struct Filling {
 impl Filling {
     /// Fills a volume that others may see. While it is mounted, only in place: its files may not be replaced under somebody.
     fn fill_named(&self, is_mounted: bool) -> Result<(), EngineError> {
+        self.volumes.forget_original_if_empty(&self.name)?;
         // The image's files would pass for the lost ones.
         if self.volumes.has_lost_files(&self.name) {
             return Ok(());

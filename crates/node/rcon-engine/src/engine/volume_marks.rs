@@ -69,6 +69,15 @@ impl Engine {
         self.edit_marks(name, |_, marks| marks.set_needs_files()).await
     }
 
+    /// The generation of the volume that a move has filled this one from, unless this one has been without files since.
+    ///
+    /// # Errors
+    /// When the engine is shutting down.
+    pub async fn volume_original_generation(&self, name: &str) -> Result<Option<u64>, EngineError> {
+        let marks = self.inner.volume(name).ok().and_then(|volume| self.inner.volumes.last_marks(&volume));
+        blocking(move || Ok(marks.and_then(|marks| marks.original_generation()))).await
+    }
+
     /// For an edit that does not depend on the volume's files, and so does not wait for a bound directory.
     async fn edit_marks(
         &self,
@@ -113,6 +122,11 @@ impl Volumes {
     pub(super) fn has_lost_files(&self, name: &VolumeName) -> bool {
         let marks = self.table.get(name).and_then(|volume| self.last_marks(&volume));
         marks.is_some_and(|marks| marks.had_files() && marks.content() == VolumeContent::Lost)
+    }
+
+    /// See [`Marks::forget_original_if_empty`]. Blocks.
+    pub(super) fn forget_original_if_empty(&self, name: &VolumeName) -> Result<(), EngineError> {
+        self.table.get(name).and_then(|volume| self.last_marks(&volume)).map_or(Ok(()), |marks| marks.forget_original_if_empty())
     }
 
     /// Records when a service's volume first has files. The caller holds the lock for changes of volumes. Blocks.

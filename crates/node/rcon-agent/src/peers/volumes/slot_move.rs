@@ -69,13 +69,13 @@ async fn remove_originals(
         let Some(arrived) = arrived.filter(|arrived| arrived.created_ms == volume.created_ms) else {
             return Err(original_is_kept(&volume.name, from, to, "gone"));
         };
-        // The managers learn that files were deleted only at the node's next scan.
-        if is_repeated && arrived.is_empty == Some(true) {
+        // Any time may have passed since the commit, and only the copy's node knows what has happened to its files.
+        if is_repeated && arrived.original_generation != volume.generation {
             match is_empty_on(cluster, from, &volume.name).await {
                 Some(true) => {}
-                Some(false) => return Err(original_is_kept(&volume.name, from, to, "empty")),
-                None => {
-                    warnings.push(old_copy_stays(&volume.name, from, "it could not be checked for files, and the new copy has none"));
+                Some(false) if arrived.is_empty == Some(true) => return Err(original_is_kept(&volume.name, from, to, "empty")),
+                _ => {
+                    warnings.push(old_copy_stays(&volume.name, from, "it may have files that the new copy lacks"));
                     continue;
                 }
             }
