@@ -69,7 +69,7 @@ impl Engine {
         self.edit_marks(name, |_, marks| marks.set_needs_files()).await
     }
 
-    /// The generation of the volume that a move has filled this one from, unless this one has been without files since.
+    /// The generation of the volume that a move has filled this one from, unless its files may have been replaced since.
     ///
     /// # Errors
     /// When the engine is shutting down.
@@ -124,11 +124,6 @@ impl Volumes {
         marks.is_some_and(|marks| marks.had_files() && marks.content() == VolumeContent::Lost)
     }
 
-    /// See [`Marks::forget_original_if_empty`]. Blocks.
-    pub(super) fn forget_original_if_empty(&self, name: &VolumeName) -> Result<(), EngineError> {
-        self.table.get(name).and_then(|volume| self.last_marks(&volume)).map_or(Ok(()), |marks| marks.forget_original_if_empty())
-    }
-
     /// Records when a service's volume first has files. The caller holds the lock for changes of volumes. Blocks.
     pub(super) fn record_first_files(&self, summary: &VolumeSummary) {
         if summary.content == VolumeContent::Data
@@ -177,7 +172,7 @@ impl Inner {
         let is_task = record.id.task().is_some();
         self.select_volumes(volumes, move |marks| {
             marks.admit_writer()?;
-            if is_task { Ok(marks.is_marked_unused()) } else { marks.set_used().map(|()| false) }
+            if is_task { Ok(marks.is_marked_unused()) } else { marks.forget_original().and_then(|()| marks.set_used()).map(|()| false) }
         })
         .await
     }

@@ -75,7 +75,8 @@ async fn remove_originals(
                 Some(true) => {}
                 Some(false) if arrived.is_empty == Some(true) => return Err(original_is_kept(&volume.name, from, to, "empty")),
                 _ => {
-                    warnings.push(old_copy_stays(&volume.name, from, "it may have files that the new copy lacks"));
+                    let stays = format!("the old copy of volume `{}` stays on node {}", volume.name, from.hostname);
+                    warnings.push(format!("{stays} (it may have files that the new copy lacks); {}", choices(&volume.name, from, to)));
                     continue;
                 }
             }
@@ -91,12 +92,16 @@ async fn is_empty_on(cluster: &ClusterVolumes, node: &Member, name: &str) -> Opt
 }
 
 fn original_is_kept(name: &str, from: &Member, to: &Member, condition: &str) -> Failure {
+    let message = format!("the copy of volume `{name}` on node `{}` is {condition}; the original is kept", to.hostname);
+    Failure::new(FailureKind::FailedPrecondition, message).hint(choices(name, from, to))
+}
+
+/// What the user can do with an original that is kept.
+fn choices(name: &str, from: &Member, to: &Member) -> String {
     let (from, to) = (&from.hostname, &to.hostname);
-    let message = format!("the copy of volume `{name}` on node `{to}` is {condition}; the original is kept");
-    let hint = format!(
+    format!(
         "`rconctl volume adopt --from {to} {name} {from}` uses the original again, and `rconctl volume rm --node {from} {name}` removes it"
-    );
-    Failure::new(FailureKind::FailedPrecondition, message).hint(hint)
+    )
 }
 
 /// Makes the first write. It runs as a task of its own, so that the guard exists even if the caller goes away meanwhile.
@@ -186,7 +191,8 @@ impl Move {
             let planned = &mut self.plan.volumes[position];
             (planned.generation, planned.created_ms) = (Some(original.generation), copy.created_ms);
             self.plan.warnings.extend_from_slice(&copy.warnings);
-            copies.push(copy);
+            let is_empty = self.cluster.volume_on(&self.to, &copy.name).await?.and_then(|filled| filled.is_empty);
+            copies.push(v1::VolumeView { is_empty, ..copy });
         }
         for planned in &self.plan.volumes {
             if self.cluster.volume_on(&self.from, &planned.name).await?.map(|original| original.generation) != planned.generation {
@@ -194,7 +200,9 @@ impl Move {
             }
         }
         for copy in &copies {
-            if self.cluster.volume_on(&self.to, &copy.name).await?.is_none_or(|now| now.generation != copy.generation) {
+            let was_emptied = |now: &v1::VolumeView| copy.is_empty == Some(false) && now.is_empty == Some(true);
+            if self.cluster.volume_on(&self.to, &copy.name).await?.is_none_or(|now| now.generation != copy.generation || was_emptied(&now))
+            {
                 return Err(changed(&copy.name));
             }
         }
