@@ -48,6 +48,10 @@ fn a_repeated_move_names_a_command_that_removes_the_original_of_an_emptied_copy(
     move_and_leave_the_original(&cluster);
     let said = shell(&cluster, "h1", &format!("{DELETE_FILES}; ! rconctl volume move data h1"));
     assert!(said.contains(&format!("`{remove}`")), "{said}");
+    // The managers refuse by themselves after the node's next scan.
+    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1 missing", "data h2 obsolete"]);
+    let said = shell(&cluster, "h1", "! rconctl volume move data h1");
+    assert!(said.contains(&format!("`{remove}`")), "{said}");
     shell(&cluster, "h1", remove);
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
 }

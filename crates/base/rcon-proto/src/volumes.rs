@@ -30,6 +30,15 @@ pub const MAX_REPORTED_USES: usize = 8_192;
 /// The `VolumeView.condition` of the destination of a move that has not been committed.
 pub const UNFINISHED_MOVE: &str = "unfinished move";
 
+/// What a user can do with the original that a move has left on the host `from`.
+#[must_use]
+pub fn kept_original_hint(name: &str, from: &str, to: &str) -> String {
+    format!(
+        "`rconctl volume adopt --from {to} {name} {from}` uses the original again, without the changes since the move, and \
+         `rconctl volume rm --node {from} {name}` removes it"
+    )
+}
+
 /// Whether a volume with this driver and these options has its files outside the node's data directory.
 #[must_use]
 pub fn is_external(driver: &str, options: &BTreeMap<String, String>) -> bool {

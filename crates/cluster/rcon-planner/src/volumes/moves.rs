@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rcon_proto::{
     convert::{self, id_bytes},
     v1::{self, VolumeCopyState, VolumeMovePhase},
+    volumes::kept_original_hint,
 };
 use rcon_state::{Slot, State};
 use rcon_types::{Failure, FailureKind, NodeId};
@@ -131,7 +132,10 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
     let cancelled: Vec<v1::VolumeCopy> = copies.iter().copied().filter(|copy| !copy.is_mountable()).map(at_rest).collect();
     if let Some(lost) = copies.iter().find(|copy| is_unavailable(state, copy)).filter(|_| cancelled.is_empty()) {
         let message = format!("volume `{}` belongs on node {}, but is not available there", lost.name, node_name(state, name, to));
-        let hint = "`rconctl volume ls --cluster` shows its copies, and `rconctl volume adopt` chooses another";
+        let hint = match node_of_original(state, lost).filter(|_| state.is_copy_missing(lost)) {
+            Some(from) => kept_original_hint(&lost.name, &node_name(state, &lost.name, from), &node_name(state, &lost.name, to)),
+            None => "`rconctl volume ls --cluster` shows its copies, and `rconctl volume adopt` chooses another".to_owned(),
+        };
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     }
     if let Some(from) = node_of_original(state, copy) {

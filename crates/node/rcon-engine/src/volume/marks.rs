@@ -122,7 +122,7 @@ impl Marks {
         self.write(COPY_ID, &format!("{id:016x}"))
     }
 
-    /// Checks the files first, and is none unless they are there.
+    /// None if the volume has lost its files; the mark is then removed.
     pub(crate) fn original_generation(&self) -> Option<u64> {
         self.forget_original_if_lost().ok()?;
         u64::from_str_radix(&self.read(ORIGINAL)?, 16).ok()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rcon_proto::{
     v1::{self, VolumeMovePhase},
-    volumes::UNFINISHED_MOVE,
+    volumes::{UNFINISHED_MOVE, kept_original_hint},
 };
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
@@ -76,7 +76,8 @@ async fn remove_originals(
                 Some(false) if arrived.is_empty == Some(true) => return Err(original_is_kept(&volume.name, from, to, "empty")),
                 _ => {
                     let stays = format!("the old copy of volume `{}` stays on node {}", volume.name, from.hostname);
-                    warnings.push(format!("{stays} (it may have files that the new copy lacks); {}", choices(&volume.name, from, to)));
+                    let hint = kept_original_hint(&volume.name, &from.hostname, &to.hostname);
+                    warnings.push(format!("{stays} (it may have files that the new copy lacks); {hint}"));
                     continue;
                 }
             }
@@ -93,15 +94,7 @@ async fn is_empty_on(cluster: &ClusterVolumes, node: &Member, name: &str) -> Opt
 
 fn original_is_kept(name: &str, from: &Member, to: &Member, condition: &str) -> Failure {
     let message = format!("the copy of volume `{name}` on node `{}` is {condition}; the original is kept", to.hostname);
-    Failure::new(FailureKind::FailedPrecondition, message).hint(choices(name, from, to))
-}
-
-/// What the user can do with an original that is kept.
-fn choices(name: &str, from: &Member, to: &Member) -> String {
-    let (from, to) = (&from.hostname, &to.hostname);
-    format!(
-        "`rconctl volume adopt --from {to} {name} {from}` uses the original again, and `rconctl volume rm --node {from} {name}` removes it"
-    )
+    Failure::new(FailureKind::FailedPrecondition, message).hint(kept_original_hint(name, &from.hostname, &to.hostname))
 }
 
 /// Makes the first write. It runs as a task of its own, so that the guard exists even if the caller goes away meanwhile.
