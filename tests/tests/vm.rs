@@ -116,7 +116,8 @@ fn a_network_on_a_vlan_sends_frames_with_its_tag() {
     h2.run(&["network", "create", "--driver", "macvlan", "--subnet", "10.90.0.0/24", "-o", "parent=eth0.90", "tagged"]).unwrap();
     // Its questions for a neighbour that nobody is reach everybody on the wire.
     h2.run(&["run", "-d", "--name", "caller", "--network", "tagged", IMAGE, "ping", "10.90.0.99"]).unwrap();
-    let seen = cluster.lab.run("h1", &["timeout", "120", "tcpdump", "-i", "eth0", "-e", "-n", "-c", "2", "vlan", "90"]).unwrap();
+    // Only ARP, because the kernel also sends IPv6 multicast reports on a new link.
+    let seen = cluster.lab.run("h1", &["timeout", "120", "tcpdump", "-i", "eth0", "-e", "-n", "-c", "2", "vlan 90 and arp"]).unwrap();
     let seen = seen.success().unwrap();
     assert!(seen.contains("vlan 90") && seen.contains("who-has 10.90.0.99 tell 10.90.0.2"), "{seen}");
     h2.run(&["rm", "--force", "caller"]).unwrap();
