@@ -1,23 +1,25 @@
 //! When a repeated `volume move` removes the original that the first one has left.
 
+use anyhow::ensure;
+use nix::sys::stat::{Mode, SFlag, mknod};
 use rcon_lab::HostOptions;
 use rcon_proto::volumes::VOLUMES_LEVEL;
-use rcon_tests::{Cluster, IMAGE, Programs, machine_can};
+use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
 
-use super::{archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
+use super::{SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
 
 fn move_and_leave_the_original(cluster: &Cluster) {
     create_on_h2(cluster, "");
     move_to_h1_and_leave_the_original(cluster);
 }
 
-/// Moves the volume of `db` from h2 to h1 and stops the service. The original stays, because a mount point cannot be renamed.
+/// Stops `db` and moves its volume from h2 to h1. The original stays, because a mount point cannot be renamed.
 fn move_to_h1_and_leave_the_original(cluster: &Cluster) {
     let directory = "$(dirname $(rconctl volume inspect -f {{.Mountpoint}} data))";
-    shell(cluster, "h2", &format!("mount --bind {directory} {directory}"));
-    let said = shell(cluster, "h1", "rconctl volume move data h1; rconctl service scale db=0");
+    shell(cluster, "h2", &format!("mount --rbind {directory} {directory}"));
+    let said = shell(cluster, "h1", "rconctl service scale db=0; rconctl volume move data h1");
     assert!(said.contains("stays on node h2"), "{said}");
-    shell(cluster, "h2", &format!("umount {directory}"));
+    shell(cluster, "h2", &format!("umount -l {directory}"));
 }
 
 const DELETE_FILES: &str = "rm $(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/starts";
@@ -66,6 +68,150 @@ fn assert_original_stays(cluster: &Cluster) {
     assert!(said.contains("`rconctl volume rm --node h2 data` removes it"), "{said}");
 }
 
+#[test]
+fn a_repeated_move_keeps_the_original_of_a_copy_that_a_task_has_overwritten() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_the_original(&cluster);
+    shell(&cluster, "h1", "rconctl service scale db=1");
+    wait_for_db(cluster.rconctl("h1"), "h1", 2);
+    shell(&cluster, "h1", "rconctl service exec db.1 sh -c 'echo old >/data/starts'");
+    assert_original_stays(&cluster);
+}
+
+#[test]
+fn a_repeated_move_keeps_the_original_of_a_copy_that_has_only_a_hidden_file_left() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_the_original(&cluster);
+    shell(&cluster, "h1", "cd $(rconctl volume inspect --node h1 -f {{.Mountpoint}} data); touch .keep; rm starts");
+    assert_original_stays(&cluster);
+}
+
+/// With a file that is too large for the buffers between the nodes.
+fn move_and_leave_a_large_original(cluster: &Cluster) {
+    create_on_h2(cluster, "");
+    shell(cluster, "h1", "rconctl service exec db.1 sh -c 'yes | head -c 64000000 >/data/rows'");
+    move_to_h1_and_leave_the_original(cluster);
+}
+
+#[test]
+fn a_repeated_move_finds_one_changed_byte_of_a_large_file() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_a_large_original(&cluster);
+    // The size and the times stay the same.
+    let write_and_move = |byte: char| {
+        let rows = "rows=$(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/rows";
+        let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=8000000 conv=notrunc; touch -r times $rows");
+        shell(&cluster, "h1", &format!("{rows}; {write}; rconctl volume move data h1"))
+    };
+    let said = write_and_move('x');
+    assert!(said.contains("stays on node h2 (its files or their metadata differ"), "{said}");
+    assert_eq!(shell(&cluster, "h1", "rconctl volume ls -q --filter dangling=false"), "", "the comparison still uses the copy");
+    write_and_move('y');
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
+}
+
+#[test]
+fn a_repeated_move_keeps_an_original_that_is_adopted_during_the_comparison() {
+    let Some(cluster) = cluster(2) else { return };
+    let manager = cluster.rconctl("h1");
+    move_and_leave_a_large_original(&cluster);
+    shell(&cluster, "h2", "tc qdisc add dev eth0 root tbf rate 4mbit burst 70k latency 100ms");
+    let said = std::thread::scope(|scope| {
+        let moving = scope.spawn(|| shell(&cluster, "h1", "! rconctl volume move data h1"));
+        eventually("the copy is being read", || {
+            ensure!(manager.line("volume ls -q --filter dangling=false")? == "data");
+            Ok(())
+        });
+        manager.line("volume adopt --from h1 data h2").unwrap();
+        shell(&cluster, "h2", "tc qdisc del dev eth0 root");
+        moving.join().unwrap()
+    });
+    assert!(said.contains("superseded"), "{said}");
+    manager.line("service scale db=1").unwrap();
+    wait_for_db(manager, "h2", 2);
+}
+
+#[test]
+fn a_repeated_move_does_not_take_an_original_without_its_disk_for_empty() {
+    let Some(cluster) = cluster(2) else { return };
+    let h2 = |script: &str| shell(&cluster, "h2", script);
+    let point = h2("rconctl volume inspect -f {{.Mountpoint}} $(rconctl volume create data)");
+    h2(&format!("mkdir disk; mount --bind disk {point}"));
+    move_and_leave_the_original(&cluster);
+    h2(&format!("umount -l {point}; mv disk/starts {point}"));
+    shell(&cluster, "h1", &format!("{DELETE_FILES}; {IMPORT_BACKUP}; rconctl volume move data h1"));
+    assert_eq!(h2(&format!("cat {point}/starts")), "started");
+}
+
+#[test]
+fn a_repeated_move_succeeds_and_keeps_the_original_of_a_copy_that_its_service_may_empty() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = cluster.rconctl("h1");
+    let mount = "src=data,dst=/data,volume-label=rcon.may-be-empty=true";
+    h1.line("node update --availability pause h1").unwrap();
+    h1.line(&format!("service create --name db --no-resolve-image --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
+    wait_for_db(h1, "h2", 1);
+    h1.line("node update --availability active h1").unwrap();
+    move_to_h1_and_leave_the_original(&cluster);
+    shell(&cluster, "h1", DELETE_FILES);
+    assert_original_stays(&cluster);
+}
+
+#[test]
+fn a_repeated_move_names_what_the_copy_lacks_when_it_removes_the_original() {
+    let Some(cluster) = cluster(2) else { return };
+    create_on_h2(&cluster, "");
+    let point = shell(&cluster, "h2", "rconctl volume inspect -f {{.Mountpoint}} data");
+    mknod(format!("{point}/socket").as_str(), SFlag::S_IFSOCK, Mode::S_IRWXU, 0).unwrap();
+    move_to_h1_and_leave_the_original(&cluster);
+    let said = shell(&cluster, "h1", "rconctl volume move data h1");
+    assert!(said.contains("volume `data`: ") && said.contains("socket"), "{said}");
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
+}
+
+#[test]
+fn a_repeated_move_keeps_an_equal_original_beside_one_that_differs_so_that_their_slot_can_return() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = |script: &str| shell(&cluster, "h1", script);
+    let directories = "for name in data wal spool; do directory=$(dirname $(rconctl volume inspect -f {{.Mountpoint}} $name))";
+    create_on_h2(&cluster, "--mount src=wal,dst=/wal --mount src=spool,dst=/spool");
+    h1("rconctl service exec db.1 touch /wal/segment; rconctl service scale db=0");
+    shell(&cluster, "h2", &format!("{directories}; mount --bind $directory $directory; done"));
+    h1("rconctl volume move data h1");
+    shell(&cluster, "h2", &format!("{directories}; umount $directory; done"));
+    let said = h1(&format!("{DELETE_FILES}; {IMPORT_BACKUP}; rconctl volume move wal h1"));
+    assert!(said.contains("`wal` stays on node h2 (it is used together with `data`)"), "{said}");
+    said.split('`').filter(|text| text.starts_with("rconctl volume adopt")).for_each(|command| drop(h1(command)));
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "data\nwal");
+    h1("rconctl volume forget --force spool; rconctl service scale db=1; rconctl service exec db.1 test -f /wal/segment");
+    wait_for_db(cluster.rconctl("h1"), "h2", 2);
+}
+
+#[test]
+fn a_repeated_move_keeps_the_original_after_a_reboot_of_the_source() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_the_original(&cluster);
+    cluster.lab.off("h2").unwrap();
+    cluster.lab.on("h2").unwrap();
+    eventually("h2 answers", || cluster.rconctl("h1").line("volume inspect --node h2 data"));
+    let said = shell(&cluster, "h1", "rconctl volume move data h1");
+    assert!(said.contains("its node has restarted"), "{said}");
+    assert_original_stays(&cluster);
+}
+
+#[test]
+fn a_repeated_move_removes_the_original_after_a_prune_and_a_reboot_of_the_destination() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_the_original(&cluster);
+    shell(&cluster, "h1", "rconctl volume prune --all --force");
+    cluster.lab.off("h1").unwrap();
+    cluster.lab.on("h1").unwrap();
+    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete"]);
+    eventually("h2 answers", || cluster.rconctl("h1").line("volume inspect --node h2 data"));
+    shell(&cluster, "h1", "rconctl volume move data h1");
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
+}
+
 /// The manager h1 and workers, at the last feature level that does not record moves.
 fn cluster_without_copy_ids(hosts: usize) -> Option<(Programs, Cluster)> {
     let programs = machine_can().then(|| Programs::at_level(VOLUMES_LEVEL))?;
@@ -83,19 +229,6 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
 }
 
 #[test]
-fn a_repeated_move_keeps_the_original_of_a_copy_that_was_replaced_before_it_stored_its_id() {
-    let Some(cluster) = cluster(2) else { return };
-    let h1 = |script: &str| shell(&cluster, "h1", script);
-    create_on_h2(&cluster, "");
-    h1("rconctl service scale db=0; rconctl volume create data");
-    // A mount point cannot be replaced, so the copy gets no id, as if the manager had failed right after the commit.
-    h1("cd $(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/..; printf imported >copy-id; mount --bind copy-id copy-id");
-    move_to_h1_and_leave_the_original(&cluster);
-    h1(&format!("{DELETE_FILES}; {IMPORT_BACKUP}"));
-    assert_original_stays(&cluster);
-}
-
-#[test]
 fn a_repeated_move_keeps_the_original_of_a_copy_that_a_container_has_overwritten_and_names_the_way_back() {
     let Some(cluster) = cluster(2) else { return };
     let (h1, adopt) = (|script: &str| shell(&cluster, "h1", script), "rconctl volume adopt --from h1 data h2");
@@ -104,19 +237,6 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_a_container_has_overwritten
     assert!(said.contains(&format!("`{adopt}`")), "{said}");
     h1(&format!("{adopt}; rconctl service scale db=1"));
     wait_for_db(cluster.rconctl("h1"), "h2", 2);
-}
-
-#[test]
-fn a_repeated_move_keeps_the_original_of_a_copy_whose_subdirectory_an_image_has_filled() {
-    let Some(cluster) = cluster(2) else { return };
-    move_and_leave_the_original(&cluster);
-    let fill = format!("rconctl create --mount src=data,dst=/etc,volume-subpath=etc {IMAGE} true");
-    shell(
-        &cluster,
-        "h1",
-        &format!("cd $(rconctl volume inspect --node h1 -f {{{{.Mountpoint}}}} data); mkdir etc; {fill}; test -f etc/passwd"),
-    );
-    assert_original_stays(&cluster);
 }
 
 #[test]

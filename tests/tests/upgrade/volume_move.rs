@@ -101,3 +101,28 @@ fn a_move_does_not_fill_an_empty_volume_of_an_older_node() {
     h1.line("volume move data h2").unwrap();
     assert_eq!(h1.line("service exec db.1 ls /d").unwrap(), "rows");
 }
+
+#[test]
+fn a_repeated_move_removes_the_original_of_a_copy_that_an_older_release_made() {
+    let Some(release) = machine_can().then(|| older_build(RELEASE_WITH_ROUTES)).flatten() else { return };
+    let programs = [(); 2].map(|()| Programs::of(&release));
+    let cluster = Cluster::one_manager_with(programs.iter().map(Programs::host).collect());
+    cluster.import_image("h2");
+    let h1 = cluster.rconctl("h1");
+    let on_h2 = |line: &str| cluster.lab.run("h2", &["sh", "-c", line]).unwrap().success().unwrap();
+    h1.line("node update --availability pause h1").unwrap();
+    h1.line(&format!("service create --name db --no-resolve-image --stop-signal KILL --mount src=data,dst=/d {IMAGE} sleep 1000")).unwrap();
+    h1.line("service exec db.1 sh -c 'date >/d/rows'").unwrap();
+    h1.line("service scale db=0").unwrap();
+    h1.line("node update --availability active h1").unwrap();
+    // A mount point cannot be renamed, so the original stays.
+    let directory = "$(dirname $(rconctl volume inspect -f {{.Mountpoint}} data))";
+    on_h2(&format!("mount --bind {directory} {directory}"));
+    h1.line("volume move data h1").unwrap();
+    on_h2(&format!("umount {directory}"));
+
+    programs[0].upgrade(&cluster, "h1");
+    wait_for_volumes(&cluster, |rows| rows == ["data h1", "data h2 obsolete"]);
+    h1.line("volume move data h1").unwrap();
+    assert_eq!(cluster.rconctl("h2").line("volume ls -q").unwrap(), "");
+}

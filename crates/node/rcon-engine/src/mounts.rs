@@ -121,7 +121,7 @@ impl MountPlan {
             Some(name) => (&mut self.named, name),
             None => (&mut self.anonymous, fresh_name()?),
         };
-        needed.push(VolumeRequest { name: Some(name.clone()), driver, options, labels, ..VolumeRequest::default() });
+        needed.push(VolumeRequest { name: Some(name.clone()), driver, options, labels, created_ms: None });
         Ok(MountPointSource::Volume { name, subpath })
     }
 }

@@ -33,13 +33,7 @@ impl CreateRequest {
             let failure = Failure::new(FailureKind::Unimplemented, "ClusterVolumeSpec is not supported: rcon has no CSI volumes");
             return Err(failure.hint("use a volume plugin, or the local driver with an NFS mount"));
         }
-        Ok(v1::CreateVolumeRequest {
-            name: self.name,
-            driver: self.driver,
-            options: self.driver_opts,
-            labels: self.labels,
-            ..Default::default()
-        })
+        Ok(v1::CreateVolumeRequest { name: self.name, driver: self.driver, options: self.driver_opts, labels: self.labels, created_ms: 0 })
     }
 }
 

@@ -85,7 +85,6 @@ impl Volumes {
             for volume in &mut volumes {
                 volume.is_empty = Some(matches!(self.engine.volume_content(&volume.name).await?, Some(Empty | Filling | InUse | Lost)));
                 volume.import_refusal = self.engine.import_refusal(&volume.name).await.map(|error| error.to_string()).unwrap_or_default();
-                volume.original_generation = self.engine.volume_original_generation(&volume.name).await?;
             }
         }
         Ok(v1::ListVolumesResponse { volumes, warnings: Vec::new() })
@@ -196,9 +195,8 @@ fn optional_name(text: &str) -> Result<Option<VolumeName>, Failure> {
 }
 
 fn parse(request: v1::CreateVolumeRequest) -> Result<VolumeRequest, Failure> {
-    let v1::CreateVolumeRequest { name, driver, options, labels, created_ms, original_generation } = request;
-    let created_ms = Some(created_ms).filter(|time_ms| *time_ms != 0);
-    Ok(VolumeRequest { name: optional_name(&name)?, driver, options, labels, created_ms, original_generation })
+    let v1::CreateVolumeRequest { name, driver, options, labels, created_ms } = request;
+    Ok(VolumeRequest { name: optional_name(&name)?, driver, options, labels, created_ms: Some(created_ms).filter(|time_ms| *time_ms != 0) })
 }
 
 /// A volume as the API shows it.

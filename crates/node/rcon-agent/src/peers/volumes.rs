@@ -1,5 +1,6 @@
 //! Asking the nodes for their volumes, and moving one.
 
+mod comparison;
 mod listing;
 mod slot_move;
 mod unused_move;
@@ -26,6 +27,10 @@ use crate::cluster::{control::Control, members::Member};
 
 /// How long a node may take to list its volumes.
 const ANSWER: Duration = Duration::from_secs(5);
+/// How often a node is asked whether a volume still has users.
+const POLL: Duration = Duration::from_millis(100);
+/// How long a user that is about to go is waited for: a container whose task was deleted, or a cancelled import or export.
+const RELEASE: Duration = Duration::from_secs(5);
 /// Pieces of an archive on their way from one node to the other.
 const PIECES: usize = 4;
 /// What only managers may do, for error messages.
@@ -101,8 +106,7 @@ impl ClusterVolumes {
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
         let export = v1::ExportVolumeRequest { volume: volume.name.clone(), compression: v1::Compression::Zstd.into(), pause: false };
         let archive = source.export(export).await.map_err(status_to_failure)?.into_inner();
-        let (name, labels, original_generation) = (volume.name.clone(), volume.labels.clone(), Some(volume.generation));
-        let head = v1::CreateVolumeRequest { name, labels, created_ms, original_generation, ..Default::default() };
+        let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), created_ms, ..Default::default() };
         let (sender, messages) = mpsc::channel(PIECES);
         let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
         // Where both failed, the sender's end is the reason.

@@ -214,7 +214,7 @@ impl Inner {
         let is_directory = !Driver::of(&volume.record)?.mounts();
         self.refresh_bind(volume.record.name.as_str(), BIND_READ).await?;
         self.check_target(volume, &mounted_for).await?;
-        let (is_move, original_generation) = (request.created_ms.is_some(), request.original_generation.filter(|_| is_directory));
+        let is_move = request.created_ms.is_some();
         if blocking(move || Ok(data.exists() && has_files(&data)?)).await? {
             return Err(held.has_files());
         }
@@ -230,14 +230,10 @@ impl Inner {
                 // What a crash leaves must not pass for a volume that was created empty.
                 marks.set_lost();
             }
-            marks.forget_original()?;
             let value = fill_directory(paths, &name, is_mounted, fill)?;
             // An archive without files does not replace files that a volume has lost.
             if is_new || is_move || has_files(&paths.data(&name))? {
                 marks.set_imported()?;
-            }
-            if let Some(Err(error)) = original_generation.map(|generation| marks.set_original_generation(generation)) {
-                tracing::warn!(volume = %name, error = %error.failure(), "if this move is interrupted, its original will be kept");
             }
             Ok(value)
         })

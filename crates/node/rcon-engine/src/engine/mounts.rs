@@ -282,7 +282,6 @@ struct Filling {
 impl Filling {
     /// Fills a volume that others may see. While it is mounted, only in place: its files may not be replaced under somebody.
     fn fill_named(&self, is_mounted: bool) -> Result<(), EngineError> {
-        self.volumes.paths.marks(&self.name).forget_original_if_lost()?;
         // The image's files would pass for the lost ones.
         if self.volumes.has_lost_files(&self.name) {
             return Ok(());
@@ -292,10 +291,7 @@ impl Filling {
         let data = volumes.data(&self.name);
         if !self.subpath.is_empty() {
             return match Subpath::open(&data, &self.subpath) {
-                Ok(found) if found.is_directory && is_empty(&found.path())? => {
-                    volumes.marks(&self.name).forget_original()?;
-                    self.fill(&found.path()).map(drop)
-                }
+                Ok(found) if found.is_directory && is_empty(&found.path())? => self.fill(&found.path()).map(drop),
                 // It need not exist before the start, which reports a bad one.
                 Ok(_) | Err(EngineError::Invalid { .. }) => Ok(()),
                 Err(error) => Err(error),

@@ -110,9 +110,6 @@ impl Inner {
 
     /// The caller holds the lock for changes of volumes. Blocks.
     fn observe(&self, name: VolumeName) -> Option<VolumeSummary> {
-        if let Err(error) = self.volumes.paths.marks(&name).forget_original_if_lost() {
-            tracing::warn!(volume = %name, error = %error.failure(), "could not record that a moved volume has lost its files");
-        }
         self.summary(name).inspect(|summary| self.volumes.record_first_files(summary))
     }
 

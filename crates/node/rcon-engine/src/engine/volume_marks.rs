@@ -69,15 +69,6 @@ impl Engine {
         self.edit_marks(name, |_, marks| marks.set_needs_files()).await
     }
 
-    /// The generation of the volume that a move has filled this one from, unless its files may have been replaced since.
-    ///
-    /// # Errors
-    /// When the engine is shutting down.
-    pub async fn volume_original_generation(&self, name: &str) -> Result<Option<u64>, EngineError> {
-        let marks = self.inner.volume(name).ok().and_then(|volume| self.inner.volumes.last_marks(&volume));
-        blocking(move || Ok(marks.and_then(|marks| marks.original_generation()))).await
-    }
-
     /// For an edit that does not depend on the volume's files, and so does not wait for a bound directory.
     async fn edit_marks(
         &self,
@@ -172,7 +163,7 @@ impl Inner {
         let is_task = record.id.task().is_some();
         self.select_volumes(volumes, move |marks| {
             marks.admit_writer()?;
-            if is_task { Ok(marks.is_marked_unused()) } else { marks.forget_original().and_then(|()| marks.set_used()).map(|()| false) }
+            if is_task { Ok(marks.is_marked_unused()) } else { marks.set_used().map(|()| false) }
         })
         .await
     }

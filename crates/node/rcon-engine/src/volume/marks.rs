@@ -6,7 +6,6 @@
 //! | `lost` | `_data` had disappeared, and was created again. It holds while that is empty, until a container uses it with files. |
 //! | `publishing` | An import was moving its files into place. It holds while the staging directory of that import exists. |
 //! | `copy-id` | The id that the cluster has issued for this copy, in hexadecimal; or `imported` from an import until it gets one. |
-//! | `original` | The generation of the volume that a move has filled it from, in hexadecimal. It is removed when the volume is found without its files, and when an image or a container that is no task may write to it. |
 //! | `may-be-empty` | Its service empties it, so it is not lost without files. |
 //! | `needs-files` | It has no copy id, as with a global service, but is lost without its files all the same. |
 //! | `replica` | The id of the image that has its files, in hexadecimal. It is lost while that is not mounted at `_data`. |
@@ -19,7 +18,7 @@ use rcon_disk::{Replace, ignore_missing, sync_directory};
 use super::{
     VolumeContent,
     bind::Snapshot,
-    directory::{Listing, Location, has_files},
+    directory::{Listing, Location},
     uses,
 };
 use crate::{error::EngineError, replica::is_mounted};
@@ -28,7 +27,6 @@ const UNUSED: &str = "unused";
 const LOST: &str = "lost";
 const PUBLISHING: &str = "publishing";
 const COPY_ID: &str = "copy-id";
-const ORIGINAL: &str = "original";
 const HAD_FILES: &str = "had-files";
 const MAY_BE_EMPTY: &str = "may-be-empty";
 const NEEDS_FILES: &str = "needs-files";
@@ -122,27 +120,6 @@ impl Marks {
         self.write(COPY_ID, &format!("{id:016x}"))
     }
 
-    /// None if the volume has lost its files; the mark is then removed.
-    pub(crate) fn original_generation(&self) -> Option<u64> {
-        self.forget_original_if_lost().ok()?;
-        u64::from_str_radix(&self.read(ORIGINAL)?, 16).ok()
-    }
-
-    pub(crate) fn set_original_generation(&self, generation: u64) -> Result<(), EngineError> {
-        self.write(ORIGINAL, &format!("{generation:016x}"))
-    }
-
-    /// Keeps later files from passing for those of a move.
-    pub(crate) fn forget_original(&self) -> Result<(), EngineError> {
-        if self.dir.join(ORIGINAL).exists() { self.remove(&[ORIGINAL]) } else { Ok(()) }
-    }
-
-    /// The same if the volume's files are gone or cannot be read. Call it before anything may fill the volume.
-    pub(crate) fn forget_original_if_lost(&self) -> Result<(), EngineError> {
-        let has_its_files = || self.content() == VolumeContent::Data && has_files(&self.dir.join("_data")).unwrap_or(false);
-        if self.dir.join(ORIGINAL).exists() && !has_its_files() { self.forget_original() } else { Ok(()) }
-    }
-
     pub(crate) fn set_needs_files(&self) -> Result<(), EngineError> {
         self.write(NEEDS_FILES, "")
     }
@@ -157,7 +134,6 @@ impl Marks {
 
     /// Before a writer gets the volume: if it has lost its files, it gets another id, so that new files do not pass for those.
     pub(crate) fn admit_writer(&self) -> Result<(), EngineError> {
-        self.forget_original_if_lost()?;
         let (id, was_lost) = (self.copy_id(), self.dir.join(LOST).exists());
         let is_lost = (id.is_some() || was_lost) && self.content() == VolumeContent::Lost;
         if was_lost && !is_lost {
@@ -282,37 +258,6 @@ mod tests {
         assert_eq!((marks.is_imported(), marks.copy_id()), (true, None));
         marks.set_copy_id(u64::MAX).unwrap();
         assert_eq!((marks.is_imported(), marks.copy_id()), (false, Some(u64::MAX)));
-    }
-
-    #[test]
-    fn a_volume_has_the_files_of_its_original_until_a_writer_finds_it_empty() {
-        let dir = tempfile::tempdir().unwrap();
-        let (marks, rows) = (Marks::new(dir.path().to_owned()), dir.path().join("_data/rows"));
-        fs::create_dir(dir.path().join("_data")).unwrap();
-        fs::write(&rows, "moved").unwrap();
-        marks.set_original_generation(u64::MAX).unwrap();
-        marks.admit_writer().unwrap();
-        assert_eq!(marks.original_generation(), Some(u64::MAX));
-        fs::remove_file(&rows).unwrap();
-        marks.admit_writer().unwrap();
-        fs::write(&rows, "new").unwrap();
-        assert_eq!(marks.original_generation(), None);
-    }
-
-    #[test]
-    fn an_unreadable_directory_or_a_missing_disk_does_not_have_the_files_of_an_original() {
-        let dir = tempfile::tempdir().unwrap();
-        let (marks, data) = (Marks::new(dir.path().to_owned()), dir.path().canonicalize().unwrap().join("_data"));
-        fs::write(&data, "no directory").unwrap();
-        marks.set_original_generation(7).unwrap();
-        assert_eq!((marks.content(), marks.original_generation()), (VolumeContent::Data, None));
-
-        fs::remove_file(&data).unwrap();
-        fs::create_dir(&data).unwrap();
-        fs::write(data.join("below-the-mount-point"), "").unwrap();
-        marks.write(HAD_FILES, &data.to_string_lossy()).unwrap();
-        marks.set_original_generation(7).unwrap();
-        assert_eq!((marks.content(), marks.original_generation()), (VolumeContent::Lost, None));
     }
 
     #[test]

@@ -40,8 +40,6 @@ pub struct VolumeRequest {
     pub labels: BTreeMap<String, String>,
     /// What a new volume records as the time of its creation, in ms since 1970. None: now.
     pub created_ms: Option<u64>,
-    /// For the import of a move: the generation of the volume that it copies.
-    pub original_generation: Option<u64>,
 }
 
 /// What is in a volume, as far as the placement of tasks depends on it.

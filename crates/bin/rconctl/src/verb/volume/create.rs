@@ -43,7 +43,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         driver: args.driver,
         options: parse_pairs(&args.opt),
         labels: parse_pairs(&args.label),
-        ..Default::default()
+        created_ms: 0,
     };
     if asked.labels.contains_key(STANDBY_LABEL) {
         warnings(&[format!("{STANDBY_LABEL} has no effect here; set it on a service's mount, or use `rconctl volume replicate`")]);

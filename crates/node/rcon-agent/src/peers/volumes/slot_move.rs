@@ -3,24 +3,23 @@
 //! Until the commit the source is untouched. A failure or a caller that goes away cancels the move, and the slots run there again. If
 //! this process ends instead, they stay stopped until the command is run again (`rcon-planner/src/volumes/moves.rs`).
 
+mod originals;
+
 use std::time::Duration;
 
 use rcon_proto::{
     v1::{self, VolumeMovePhase},
-    volumes::{UNFINISHED_MOVE, kept_original_hint},
+    volumes::UNFINISHED_MOVE,
 };
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{ClusterVolumes, check_destination, removal};
+use self::originals::Originals;
+use super::{ClusterVolumes, POLL, RELEASE, check_destination, removal};
 use crate::cluster::members::Member;
 
-/// How often the source is asked whether the tasks have stopped.
-const POLL: Duration = Duration::from_millis(100);
-/// How long a user that is about to go is waited for: a container whose task was deleted, or an import that was broken off.
-const RELEASE: Duration = Duration::from_secs(5);
 /// How long managers may be unavailable during a move. An election takes a few seconds.
 const OUTAGE: Duration = Duration::from_secs(30);
 
@@ -48,53 +47,11 @@ pub(super) async fn run(
         None => return Err(superseded()),
     }
     let (to, mut warnings) = (member(members, &plan.to_node_id)?, plan.warnings.clone());
-    warnings.extend(remove_originals(cluster, asked, &plan, members, is_repeated).await?);
+    let originals = Originals { cluster, asked, plan: &plan, members };
+    warnings.extend(if is_repeated { originals.remove_if_redundant().await? } else { originals.remove().await? });
     let moved =
         cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
     Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
-}
-
-/// Removes each original of a committed move after checking its copy. Returns a warning for each that stays.
-async fn remove_originals(
-    cluster: &ClusterVolumes,
-    asked: &v1::MoveVolumeRequest,
-    plan: &v1::VolumeMove,
-    members: &[Member],
-    is_repeated: bool,
-) -> Result<Vec<String>, Failure> {
-    let (to, mut warnings) = (member(members, &plan.to_node_id)?, Vec::new());
-    for volume in plan.volumes.iter().filter(|volume| volume.generation.is_some()) {
-        let arrived = cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(asked, failure))?;
-        let from = member(members, &plan.from_node_id)?;
-        let Some(arrived) = arrived.filter(|arrived| arrived.created_ms == volume.created_ms) else {
-            return Err(original_is_kept(&volume.name, from, to, "gone"));
-        };
-        // Any time may have passed since the commit, and only the copy's node knows what has happened to its files.
-        if is_repeated && arrived.original_generation != volume.generation {
-            match is_empty_on(cluster, from, &volume.name).await {
-                Some(true) => {}
-                Some(false) if arrived.is_empty == Some(true) => return Err(original_is_kept(&volume.name, from, to, "empty")),
-                _ => {
-                    let stays = format!("the old copy of volume `{}` stays on node {}", volume.name, from.hostname);
-                    let hint = kept_original_hint(&volume.name, &from.hostname, &to.hostname);
-                    warnings.push(format!("{stays} (it may have files that the new copy lacks); {hint}"));
-                    continue;
-                }
-            }
-        }
-        warnings.extend(remove_original(cluster, from, volume).await);
-    }
-    Ok(warnings)
-}
-
-/// Whether a node has no files in a volume of this name. `None` if it does not answer, or runs a release that does not say.
-async fn is_empty_on(cluster: &ClusterVolumes, node: &Member, name: &str) -> Option<bool> {
-    cluster.volume_on(node, name).await.ok()?.map_or(Some(true), |volume| volume.is_empty)
-}
-
-fn original_is_kept(name: &str, from: &Member, to: &Member, condition: &str) -> Failure {
-    let message = format!("the copy of volume `{name}` on node `{}` is {condition}; the original is kept", to.hostname);
-    Failure::new(FailureKind::FailedPrecondition, message).hint(kept_original_hint(name, &from.hostname, &to.hostname))
 }
 
 /// Makes the first write. It runs as a task of its own, so that the guard exists even if the caller goes away meanwhile.
@@ -325,19 +282,6 @@ impl Move {
         }
         Ok(())
     }
-}
-
-/// Removes a volume from the source of a committed move, or returns a warning. It stays if anything may have written to it since.
-async fn remove_original(cluster: &ClusterVolumes, from: &Member, volume: &v1::MovedVolume) -> Option<String> {
-    let request =
-        v1::RemoveVolumeRequest { volume: volume.name.clone(), force: true, generation: Some(volume.generation?), ..Default::default() };
-    let removed = async { cluster.client(from)?.remove(request).await.map_err(status_to_failure) };
-    Some(old_copy_stays(&volume.name, from, &removed.await.err()?.message))
-}
-
-fn old_copy_stays(name: &str, from: &Member, why: &str) -> String {
-    let node = &from.hostname;
-    format!("the old copy of volume `{name}` stays on node {node} ({why}); `rconctl volume rm --node {node} {name}` removes it")
 }
 
 /// Repeats a call to the managers while they have no leader, or other writes keep coming in between.

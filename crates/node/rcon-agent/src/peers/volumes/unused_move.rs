@@ -2,17 +2,13 @@
 //!
 //! Nothing records such a move. A second attempt recognises the copy of an interrupted one by its content.
 
-use std::{
-    io::{self, Write},
-    time::UNIX_EPOCH,
-};
+use std::time::UNIX_EPOCH;
 
-use rcon_image::{Digest, DigestWriter};
 use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 
-use super::{ClusterVolumes, has_its_files, named, removal};
+use super::{ClusterVolumes, comparison::Comparison, has_its_files, named, removal};
 use crate::cluster::members::{Member, find};
 
 impl ClusterVolumes {
@@ -33,11 +29,8 @@ impl ClusterVolumes {
         let now_ms = UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(0));
         let (moved, is_new) = match (self.copy(&volume, &from, to, now_ms).await, existing) {
             (Err(taken), Some(copy)) if taken.kind == FailureKind::AlreadyExists => {
-                let (original, copied) = tokio::try_join!(self.digest(&from, &volume.name), self.digest(to, &volume.name))?;
-                if original.0 != copied.0 {
-                    return Err(taken);
-                }
-                (v1::VolumeView { warnings: original.1, ..copy }, false)
+                let Comparison::Equal(warnings) = self.compare(&volume.name, &from, to).await? else { return Err(taken) };
+                (v1::VolumeView { warnings, ..copy }, false)
             }
             (copied, _) => (copied?, true),
         };
@@ -62,18 +55,6 @@ impl ClusterVolumes {
         let warnings =
             vec![format!("nothing was copied, as node `{from}` has no volume `{name}`; its slots now use the files on `{node}`")];
         Ok(is_finished.then(|| v1::VolumeView { node, warnings, ..arrived }))
-    }
-
-    /// The digest of a volume's archive, which is the same for the same files and metadata, and what that leaves out.
-    async fn digest(&self, member: &Member, name: &str) -> Result<(Digest, Vec<String>), Failure> {
-        let export = v1::ExportVolumeRequest { volume: name.to_owned(), ..Default::default() };
-        let mut archive = self.client(member)?.export(export).await.map_err(status_to_failure)?.into_inner();
-        let (mut digest, mut warnings) = (DigestWriter::new(io::sink()), Vec::new());
-        while let Some(piece) = archive.message().await.map_err(status_to_failure)? {
-            digest.write_all(&piece.data).map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
-            warnings = piece.warnings;
-        }
-        Ok((digest.finish().1, warnings))
     }
 
     /// Returns whether any slot was still bound to `from`.

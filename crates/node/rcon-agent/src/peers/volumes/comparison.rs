@@ -1,0 +1,108 @@
+//! Compares the volumes of one name on two nodes by their archives, which are the same for the same files and metadata.
+
+use std::pin::pin;
+
+use bytes::{Buf, Bytes};
+use futures::{Stream, TryStreamExt};
+use rcon_proto::v1;
+use rcon_rpc::{status_to_failure, tonic::Status};
+use rcon_types::Failure;
+use tokio::time::{Instant, sleep};
+
+use super::{ClusterVolumes, POLL, RELEASE};
+use crate::cluster::members::Member;
+
+/// What a comparison has found.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    /// With the warnings of the original's export, which name what was not compared.
+    Equal(Vec<String>),
+    Different,
+}
+
+impl ClusterVolumes {
+    /// Reads an original and its copy up to their first difference.
+    pub(super) async fn compare(&self, name: &str, from: &Member, to: &Member) -> Result<Comparison, Failure> {
+        let users = (self.count_users(from, name).await?, self.count_users(to, name).await?);
+        let export = v1::ExportVolumeRequest { volume: name.to_owned(), ..Default::default() };
+        let (mut source, mut target) = (self.client(from)?, self.client(to)?);
+        let (original, copy) = tokio::try_join!(source.export(export.clone()), target.export(export)).map_err(status_to_failure)?;
+        let comparison = compare_archives(original.into_inner(), copy.into_inner()).await;
+        // An export counts as a user until its node sees that it was cancelled, and the caller's next step may be a removal.
+        let begun = Instant::now();
+        for (node, before) in [(from, users.0), (to, users.1)] {
+            while begun.elapsed() < RELEASE && self.count_users(node, name).await.is_ok_and(|now| now > before) {
+                sleep(POLL).await;
+            }
+        }
+        comparison.map_err(status_to_failure)
+    }
+
+    async fn count_users(&self, node: &Member, name: &str) -> Result<usize, Failure> {
+        Ok(self.volume_on(node, name).await?.map_or(0, |volume| volume.users.len()))
+    }
+}
+
+/// The two may be split into pieces at different places.
+async fn compare_archives<S: Stream<Item = Result<v1::TarPiece, Status>>>(original: S, copy: S) -> Result<Comparison, Status> {
+    let (mut original, mut copy) = (pin!(original), pin!(copy));
+    let (mut unread, mut warnings) = (Bytes::new(), Vec::new());
+    while let Some(v1::TarPiece { mut data, warnings: more }) = original.try_next().await? {
+        warnings.extend(more);
+        while !data.is_empty() {
+            if unread.is_empty() {
+                let Some(piece) = copy.try_next().await? else { return Ok(Comparison::Different) };
+                unread = piece.data;
+            }
+            let length = data.len().min(unread.len());
+            if data[..length] != unread[..length] {
+                return Ok(Comparison::Different);
+            }
+            data.advance(length);
+            unread.advance(length);
+        }
+    }
+    while unread.is_empty() {
+        let Some(piece) = copy.try_next().await? else { return Ok(Comparison::Equal(warnings)) };
+        unread = piece.data;
+    }
+    Ok(Comparison::Different)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+
+    use super::*;
+
+    /// Compares archives whose pieces are separated by `|`. The piece `!` is a failure, and `?` a warning.
+    async fn compare(original: &str, copy: &str) -> Result<Comparison, Status> {
+        let piece = |text: &str| match text {
+            "!" => Err(Status::unavailable("the node is gone")),
+            "?" => Ok(v1::TarPiece { warnings: vec!["a socket".into()], ..Default::default() }),
+            _ => Ok(v1::TarPiece { data: Bytes::copy_from_slice(text.as_bytes()), ..Default::default() }),
+        };
+        let archive = |text: &str| stream::iter(text.split('|').map(piece).collect::<Vec<_>>());
+        compare_archives(archive(original), archive(copy)).await
+    }
+
+    #[tokio::test]
+    async fn archives_are_equal_however_they_are_split() {
+        assert_eq!(compare("ab|cde||f", "|a|bcd|ef|?").await.unwrap(), Comparison::Equal(Vec::new()));
+        assert_eq!(compare("abc|?", "abc").await.unwrap(), Comparison::Equal(vec!["a socket".into()]));
+    }
+
+    #[tokio::test]
+    async fn another_byte_or_length_is_a_difference_and_ends_the_reading() {
+        for (one, other) in [("ab|cd|!", "abc|x|!"), ("abc", "ab"), ("ab|c", "ab"), ("ab||c", "a|b|")] {
+            assert_eq!(compare(one, other).await.unwrap(), Comparison::Different, "{one} {other}");
+            assert_eq!(compare(other, one).await.unwrap(), Comparison::Different, "{other} {one}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_export_that_fails_at_its_end_is_not_equal() {
+        assert!(compare("abc|!", "abc").await.is_err());
+        assert!(compare("abc", "abc|!").await.is_err());
+    }
+}
