@@ -9,6 +9,7 @@ mod moves;
 mod one_writer;
 mod placement;
 mod protection;
+mod repeated_move_conditions;
 mod repeated_moves;
 mod replacing;
 mod restores;

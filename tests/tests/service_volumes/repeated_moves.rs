@@ -10,14 +10,14 @@ use super::{SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_fo
 
 fn move_and_leave_the_original(cluster: &Cluster) {
     create_on_h2(cluster, "");
-    move_to_h1_and_leave_the_original(cluster);
+    move_leaving_the_original(cluster, "h1");
 }
 
-/// Stops `db` and moves its volume from h2 to h1. The original stays, because a mount point cannot be renamed.
-fn move_to_h1_and_leave_the_original(cluster: &Cluster) {
+/// Stops `db` and moves its volume from h2 to another node. The original stays, because a mount point cannot be renamed.
+fn move_leaving_the_original(cluster: &Cluster, to: &str) {
     let directory = "$(dirname $(rconctl volume inspect -f {{.Mountpoint}} data))";
     shell(cluster, "h2", &format!("mount --rbind {directory} {directory}"));
-    let said = shell(cluster, "h1", "rconctl service scale db=0; rconctl volume move data h1");
+    let said = shell(cluster, "h1", &format!("rconctl service scale db=0; rconctl volume move data {to}"));
     assert!(said.contains("stays on node h2"), "{said}");
     shell(cluster, "h2", &format!("umount -l {directory}"));
 }
@@ -87,26 +87,28 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_has_only_a_hidden_file_left
 }
 
 /// With a file that is too large for the buffers between the nodes.
-fn move_and_leave_a_large_original(cluster: &Cluster) {
+pub(super) fn move_and_leave_a_large_original(cluster: &Cluster, to: &str) {
     create_on_h2(cluster, "");
     shell(cluster, "h1", "rconctl service exec db.1 sh -c 'yes | head -c 64000000 >/data/rows'");
-    move_to_h1_and_leave_the_original(cluster);
+    move_leaving_the_original(cluster, to);
+}
+
+/// Sets one byte of the large file in the copy, where the original has `y`, and repeats the move. The size and the times stay the same.
+pub(super) fn write_byte_and_move(cluster: &Cluster, byte: char, to: &str) -> String {
+    let rows = "rows=$(rconctl volume inspect -f {{.Mountpoint}} data)/rows";
+    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=8000000 conv=notrunc; touch -r times $rows");
+    shell(cluster, to, &format!("{rows}; {write}"));
+    shell(cluster, "h1", &format!("rconctl volume move data {to}"))
 }
 
 #[test]
 fn a_repeated_move_finds_one_changed_byte_of_a_large_file() {
     let Some(cluster) = cluster(2) else { return };
-    move_and_leave_a_large_original(&cluster);
-    // The size and the times stay the same.
-    let write_and_move = |byte: char| {
-        let rows = "rows=$(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/rows";
-        let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=8000000 conv=notrunc; touch -r times $rows");
-        shell(&cluster, "h1", &format!("{rows}; {write}; rconctl volume move data h1"))
-    };
-    let said = write_and_move('x');
+    move_and_leave_a_large_original(&cluster, "h1");
+    let said = write_byte_and_move(&cluster, 'x', "h1");
     assert!(said.contains("stays on node h2 (its files or their metadata differ"), "{said}");
     assert_eq!(shell(&cluster, "h1", "rconctl volume ls -q --filter dangling=false"), "", "the comparison still uses the copy");
-    write_and_move('y');
+    write_byte_and_move(&cluster, 'y', "h1");
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
 }
 
@@ -114,7 +116,7 @@ fn a_repeated_move_finds_one_changed_byte_of_a_large_file() {
 fn a_repeated_move_keeps_an_original_that_is_adopted_during_the_comparison() {
     let Some(cluster) = cluster(2) else { return };
     let manager = cluster.rconctl("h1");
-    move_and_leave_a_large_original(&cluster);
+    move_and_leave_a_large_original(&cluster, "h1");
     shell(&cluster, "h2", "tc qdisc add dev eth0 root tbf rate 4mbit burst 70k latency 100ms");
     let said = std::thread::scope(|scope| {
         let moving = scope.spawn(|| shell(&cluster, "h1", "! rconctl volume move data h1"));
@@ -152,7 +154,7 @@ fn a_repeated_move_succeeds_and_keeps_the_original_of_a_copy_that_its_service_ma
     h1.line(&format!("service create --name db --no-resolve-image --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
     wait_for_db(h1, "h2", 1);
     h1.line("node update --availability active h1").unwrap();
-    move_to_h1_and_leave_the_original(&cluster);
+    move_leaving_the_original(&cluster, "h1");
     shell(&cluster, "h1", DELETE_FILES);
     assert_original_stays(&cluster);
 }
@@ -163,7 +165,7 @@ fn a_repeated_move_names_what_the_copy_lacks_when_it_removes_the_original() {
     create_on_h2(&cluster, "");
     let point = shell(&cluster, "h2", "rconctl volume inspect -f {{.Mountpoint}} data");
     mknod(format!("{point}/socket").as_str(), SFlag::S_IFSOCK, Mode::S_IRWXU, 0).unwrap();
-    move_to_h1_and_leave_the_original(&cluster);
+    move_leaving_the_original(&cluster, "h1");
     let said = shell(&cluster, "h1", "rconctl volume move data h1");
     assert!(said.contains("volume `data`: ") && said.contains("socket"), "{said}");
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
