@@ -2,6 +2,7 @@
 
 mod archives;
 mod binds;
+mod changes_during_moves;
 mod destinations;
 mod identity;
 mod mistakes;

@@ -1,6 +1,5 @@
 //! When a repeated `volume move` removes the original that the first one has left.
 
-use anyhow::ensure;
 use nix::sys::stat::{Mode, SFlag, mknod};
 use rcon_lab::HostOptions;
 use rcon_proto::volumes::VOLUMES_LEVEL;
@@ -28,7 +27,8 @@ const DELETE_FILES: &str = "rm $(rconctl volume inspect --node h1 -f {{.Mountpoi
 fn a_repeated_move_removes_the_original_of_an_intact_copy() {
     let Some(cluster) = cluster(2) else { return };
     move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", "rconctl volume move data h1");
+    let said = shell(&cluster, "h1", "rconctl volume move data h1");
+    assert!(!said.contains("warning"), "{said}");
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
 }
 
@@ -110,27 +110,6 @@ fn a_repeated_move_finds_one_changed_byte_of_a_large_file() {
     assert_eq!(shell(&cluster, "h1", "rconctl volume ls -q --filter dangling=false"), "", "the comparison still uses the copy");
     write_byte_and_move(&cluster, 'y', "h1");
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
-}
-
-#[test]
-fn a_repeated_move_keeps_an_original_that_is_adopted_during_the_comparison() {
-    let Some(cluster) = cluster(2) else { return };
-    let manager = cluster.rconctl("h1");
-    move_and_leave_a_large_original(&cluster, "h1");
-    shell(&cluster, "h2", "tc qdisc add dev eth0 root tbf rate 4mbit burst 70k latency 100ms");
-    let said = std::thread::scope(|scope| {
-        let moving = scope.spawn(|| shell(&cluster, "h1", "! rconctl volume move data h1"));
-        eventually("the copy is being read", || {
-            ensure!(manager.line("volume ls -q --filter dangling=false")? == "data");
-            Ok(())
-        });
-        manager.line("volume adopt --from h1 data h2").unwrap();
-        shell(&cluster, "h2", "tc qdisc del dev eth0 root");
-        moving.join().unwrap()
-    });
-    assert!(said.contains("superseded"), "{said}");
-    manager.line("service scale db=1").unwrap();
-    wait_for_db(manager, "h2", 2);
 }
 
 #[test]

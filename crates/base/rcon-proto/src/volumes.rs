@@ -29,6 +29,8 @@ pub const MAX_REPORTED_USES: usize = 8_192;
 
 /// The `VolumeView.condition` of the destination of a move that has not been committed.
 pub const UNFINISHED_MOVE: &str = "unfinished move";
+/// The `VolumeView.condition` of a copy that its slots have given up.
+pub const OBSOLETE: &str = "obsolete";
 
 /// What a user can do with the original that a move has left on the host `from`.
 #[must_use]

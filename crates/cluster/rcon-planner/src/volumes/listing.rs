@@ -1,6 +1,9 @@
 //! The recorded copies as users see them, and the names of their nodes.
 
-use rcon_proto::{v1, volumes::UNFINISHED_MOVE};
+use rcon_proto::{
+    v1,
+    volumes::{OBSOLETE, UNFINISHED_MOVE},
+};
 use rcon_state::{CopyState, State};
 use rcon_types::NodeId;
 
@@ -39,7 +42,7 @@ fn slots(state: &State, name: &str, node: NodeId) -> Vec<String> {
 
 fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
     match CopyState::of(copy) {
-        CopyState::Obsolete => "obsolete".to_owned(),
+        CopyState::Obsolete => OBSOLETE.to_owned(),
         CopyState::Incoming => UNFINISHED_MOVE.to_owned(),
         CopyState::Leaving { to } => format!("moving to {}", node_name(state, &copy.name, to)),
         _ if state.node(node).is_none() => "node removed".to_owned(),

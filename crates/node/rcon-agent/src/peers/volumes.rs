@@ -7,6 +7,7 @@ mod unused_move;
 
 use std::time::Duration;
 
+use rcon_image::changed_files;
 use rcon_proto::{
     convert::id_bytes,
     v1::{self, import_volume_request::Part},
@@ -192,7 +193,7 @@ async fn volumes_of(channel: Channel, asked: &v1::ListVolumesRequest) -> Result<
 }
 
 /// Hands an archive on. Without its last message, which only comes after a whole one, nothing is kept on the other side.
-/// Returns the warnings of its last piece.
+/// Returns the warnings of its last piece. Fails if files changed meanwhile, since the copy may lack those changes.
 async fn feed(
     mut archive: Streaming<v1::TarPiece>,
     head: v1::CreateVolumeRequest,
@@ -207,6 +208,10 @@ async fn feed(
                 Part::Data(piece.data)
             }
             None => {
+                if let Some(files) = changed_files(&warnings) {
+                    let failure = Failure::new(FailureKind::FailedPrecondition, format!("files changed while they were read: {files}"));
+                    return Err(failure.hint("stop the process on that node that writes to them, and run the same command again"));
+                }
                 let _ = sender.send(v1::ImportVolumeRequest { part: Some(Part::Complete(true)) }).await;
                 break;
             }

@@ -80,6 +80,12 @@ pub struct Packer<W: Write> {
 
 const CHANGED: &str = "files changed while they were read (--pause prevents that)";
 
+/// The files that changed while they were read, as these [warnings](Packer::warnings) of an archive list them.
+#[must_use]
+pub fn changed_files(warnings: &[String]) -> Option<&str> {
+    warnings.iter().find_map(|warning| warning.strip_prefix(CHANGED)?.strip_prefix(": "))
+}
+
 pub(crate) const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 fn unreadable(path: &[u8]) -> impl Fn(Errno) -> PackError + '_ {

@@ -2,8 +2,9 @@
 
 use std::pin::pin;
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use futures::{Stream, TryStreamExt};
+use rcon_image::changed_files;
 use rcon_proto::v1;
 use rcon_rpc::{status_to_failure, tonic::Status};
 use rcon_types::Failure;
@@ -17,6 +18,7 @@ use crate::cluster::members::Member;
 pub(super) enum Comparison {
     /// With the warnings of the original's export, which name what was not compared.
     Equal(Vec<String>),
+    /// Also if files changed while they were read.
     Different,
 }
 
@@ -28,6 +30,9 @@ impl ClusterVolumes {
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
         let (original, copy) = tokio::try_join!(source.export(export.clone()), target.export(export)).map_err(status_to_failure)?;
         let comparison = compare_archives(original.into_inner(), copy.into_inner()).await;
+        if let Ok(equal @ Comparison::Equal(_)) = comparison {
+            return Ok(equal);
+        }
         // An export counts as a user until its node sees that it was cancelled, and the caller's next step may be a removal.
         let begun = Instant::now();
         for (node, before) in [(from, users.0), (to, users.1)] {
@@ -43,34 +48,38 @@ impl ClusterVolumes {
     }
 }
 
-/// The two may be split into pieces at different places.
+/// The two may be split into pieces at different places. Only the warnings of their last pieces are about the files.
 async fn compare_archives<S: Stream<Item = Result<v1::TarPiece, Status>>>(original: S, copy: S) -> Result<Comparison, Status> {
     let (mut original, mut copy) = (pin!(original), pin!(copy));
-    let (mut unread, mut warnings) = (Bytes::new(), Vec::new());
+    let (mut piece, mut warnings) = (v1::TarPiece::default(), Vec::new());
     while let Some(v1::TarPiece { mut data, warnings: more }) = original.try_next().await? {
-        warnings.extend(more);
+        warnings = more;
         while !data.is_empty() {
-            if unread.is_empty() {
-                let Some(piece) = copy.try_next().await? else { return Ok(Comparison::Different) };
-                unread = piece.data;
+            if piece.data.is_empty() {
+                let Some(next) = copy.try_next().await? else { return Ok(Comparison::Different) };
+                piece = next;
             }
-            let length = data.len().min(unread.len());
-            if data[..length] != unread[..length] {
+            let length = data.len().min(piece.data.len());
+            if data[..length] != piece.data[..length] {
                 return Ok(Comparison::Different);
             }
             data.advance(length);
-            unread.advance(length);
+            piece.data.advance(length);
         }
     }
-    while unread.is_empty() {
-        let Some(piece) = copy.try_next().await? else { return Ok(Comparison::Equal(warnings)) };
-        unread = piece.data;
+    while piece.data.is_empty() {
+        match copy.try_next().await? {
+            Some(next) => piece = next,
+            None if changed_files(&warnings).or(changed_files(&piece.warnings)).is_some() => break,
+            None => return Ok(Comparison::Equal(warnings)),
+        }
     }
     Ok(Comparison::Different)
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use futures::stream;
 
     use super::*;
@@ -90,6 +99,7 @@ mod tests {
     async fn archives_are_equal_however_they_are_split() {
         assert_eq!(compare("ab|cde||f", "|a|bcd|ef|?").await.unwrap(), Comparison::Equal(Vec::new()));
         assert_eq!(compare("abc|?", "abc").await.unwrap(), Comparison::Equal(vec!["a socket".into()]));
+        assert_eq!(compare("?|abc", "abc").await.unwrap(), Comparison::Equal(Vec::new()));
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use rcon_proto::{
     v1,
-    volumes::{MAY_BE_EMPTY_LABEL, kept_original_hint},
+    volumes::{MAY_BE_EMPTY_LABEL, OBSOLETE, kept_original_hint},
 };
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
@@ -52,6 +52,10 @@ impl Originals<'_> {
                 Check::Keep(why) => kept.push((volume, why)),
             }
         }
+        // The comparisons can take minutes, in which a copy may have been removed or given up.
+        for volume in equal.iter().map(|(volume, _)| volume).chain(kept.iter().map(|(volume, _)| volume)) {
+            self.check_without_reading(volume).await?;
+        }
         if let Some(why) = kept.first().map(|(first, _)| format!("it is used together with `{}`", first.name)) {
             let (from, to) = self.nodes()?;
             kept.extend(equal.into_iter().map(|(volume, _)| (volume, why.clone())));
@@ -59,35 +63,20 @@ impl Originals<'_> {
             warnings.extend(kept.iter().map(|(volume, why)| old_copy_stays(&volume.name, from, why, &hint(&volume.name))));
             return Ok(warnings);
         }
-        for (volume, _) in &equal {
-            self.refuse_adopted(&volume.name).await?;
-        }
         for (volume, left_out) in equal {
+            // Removing the previous original may have taken long, too.
+            self.check_without_reading(volume).await?;
             warnings.extend(left_out.iter().map(|warning| format!("volume `{}`: {warning}", volume.name)));
             warnings.extend(self.remove_one(volume).await?);
         }
         Ok(warnings)
     }
 
-    /// Fails if the copy has lost its files.
     async fn check(&self, volume: &v1::MovedVolume) -> Result<Check, Failure> {
-        let (copy, (from, to)) = (self.copy_of(volume).await?, self.nodes()?);
-        let original = match self.cluster.volume_on(from, &volume.name).await {
-            Ok(Some(original)) => original,
-            Ok(None) => return Ok(Check::Empty),
-            Err(failure) => return Ok(Check::Keep(failure.message)),
-        };
-        let may_be_empty = copy.labels.get(MAY_BE_EMPTY_LABEL).is_some_and(|value| value == "true");
-        if original.is_empty == Some(false) && copy.is_empty == Some(true) && !may_be_empty {
-            return Err(original_is_kept(&volume.name, from, to, "empty"));
+        if let Some(check) = self.check_without_reading(volume).await? {
+            return Ok(check);
         }
-        if Some(original.generation) != volume.generation {
-            return Ok(Check::Keep("it was used, or its node has restarted, since the move".to_owned()));
-        }
-        // A volume whose disk is missing is listed as empty, whatever is in its directory.
-        if original.is_empty == Some(true) && original.import_refusal.is_empty() {
-            return Ok(Check::Empty);
-        }
+        let (from, to) = self.nodes()?;
         Ok(match self.cluster.compare(&volume.name, from, to).await {
             Ok(Comparison::Equal(left_out)) => Check::Equal(left_out),
             Ok(Comparison::Different) => Check::Keep("its files or their metadata differ from the new copy".to_owned()),
@@ -95,15 +84,34 @@ impl Originals<'_> {
         })
     }
 
-    /// A comparison can take minutes, in which `volume adopt` may have given an original back to its slots.
-    async fn refuse_adopted(&self, name: &str) -> Result<(), Failure> {
-        let copies = patiently(|| self.cluster.control.recorded_volumes(name)).await.map_err(|failure| interrupted(self.asked, failure))?;
-        if copies.iter().any(|copy| copy.node_id == self.plan.from_node_id && !copy.slots.is_empty()) { Err(superseded()) } else { Ok(()) }
+    /// `None` if only a comparison can decide. Fails if the copy has lost its files or its slots.
+    async fn check_without_reading(&self, volume: &v1::MovedVolume) -> Result<Option<Check>, Failure> {
+        let (copy, (from, to)) = (self.copy_of(volume).await?, self.nodes()?);
+        let original = match self.cluster.volume_on(from, &volume.name).await {
+            Ok(Some(original)) => original,
+            Ok(None) => return Ok(Some(Check::Empty)),
+            Err(failure) => return Ok(Some(Check::Keep(failure.message))),
+        };
+        let may_be_empty = copy.labels.get(MAY_BE_EMPTY_LABEL).is_some_and(|value| value == "true");
+        if original.is_empty == Some(false) && copy.is_empty == Some(true) && !may_be_empty {
+            return Err(original_is_kept(&volume.name, from, to, "empty"));
+        }
+        if Some(original.generation) != volume.generation {
+            return Ok(Some(Check::Keep("it was used, or its node has restarted, since the move".to_owned())));
+        }
+        // A volume whose disk is missing is listed as empty, whatever is in its directory.
+        Ok((original.is_empty == Some(true) && original.import_refusal.is_empty()).then_some(Check::Empty))
     }
 
-    /// The volume on the destination, if it is the one that the move has made.
+    /// The volume on the destination, if it is the one that the move has made and no command has taken it from its slots since.
     async fn copy_of(&self, volume: &v1::MovedVolume) -> Result<v1::VolumeView, Failure> {
         let (from, to) = self.nodes()?;
+        let recorded = patiently(|| self.cluster.control.recorded_volumes(&volume.name)).await;
+        let recorded = recorded.map_err(|failure| interrupted(self.asked, failure))?;
+        let is_current = |node: &[u8]| recorded.iter().any(|copy| copy.node_id == node && !copy.is_standby && copy.condition != OBSOLETE);
+        if !is_current(&self.plan.to_node_id) || is_current(&self.plan.from_node_id) {
+            return Err(superseded());
+        }
         let found = self.cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(self.asked, failure))?;
         found.filter(|copy| copy.created_ms == volume.created_ms).ok_or_else(|| original_is_kept(&volume.name, from, to, "gone"))
     }

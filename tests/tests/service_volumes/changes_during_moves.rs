@@ -1,0 +1,124 @@
+//! `volume move` keeps an original if it, its copy or their slots change while the files are read.
+
+use anyhow::ensure;
+use rcon_tests::{Cluster, eventually};
+
+use super::{
+    archives::shell,
+    cluster, create_on_h2,
+    repeated_moves::{move_and_leave_a_large_original, write_byte_and_move},
+    wait_for_db,
+};
+
+const ROWS: &str = "$(rconctl volume inspect -f {{.Mountpoint}} data)/rows";
+const ADOPT: &str = "rconctl volume adopt --from h1 data h2";
+
+/// Runs `moving` on h1, and `change` on a host while h2 is sending the file `rows`. Returns what the first has printed.
+fn change_during(cluster: &Cluster, moving: &str, host: &str, change: &str) -> String {
+    shell(cluster, "h2", "tc qdisc add dev eth0 root tbf rate 4mbit burst 70k latency 100ms");
+    std::thread::scope(|scope| {
+        let moving = scope.spawn(|| shell(cluster, "h1", moving));
+        eventually("h2 has sent a part of the file", || {
+            let sent = shell(cluster, "h2", "tc -s qdisc show dev eth0 | awk '/Sent/ { print $2 }'");
+            ensure!(sent.parse::<u64>()? > 500_000, "{sent} bytes");
+            Ok(())
+        });
+        shell(cluster, host, change);
+        shell(cluster, "h2", "tc qdisc del dev eth0 root");
+        moving.join().unwrap()
+    })
+}
+
+#[test]
+fn a_repeated_move_keeps_an_original_that_is_adopted_during_the_comparison() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_a_large_original(&cluster, "h1");
+    let said = change_during(&cluster, "! rconctl volume move data h1", "h1", ADOPT);
+    assert!(said.contains("superseded"), "{said}");
+    shell(&cluster, "h1", "rconctl service scale --detach db=1");
+    wait_for_db(cluster.rconctl("h1"), "h2", 2);
+}
+
+#[test]
+fn a_repeated_move_fails_if_an_original_that_differs_is_adopted_during_the_comparison() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_a_large_original(&cluster, "h1");
+    write_byte_and_move(&cluster, 'x', "h1");
+    let said = change_during(&cluster, "! rconctl volume move data h1", "h1", ADOPT);
+    assert!(said.contains("superseded") && !said.contains("volume rm"), "{said}");
+}
+
+#[test]
+fn a_repeated_move_keeps_the_original_of_a_copy_that_is_forgotten_during_the_comparison() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_a_large_original(&cluster, "h1");
+    let said = change_during(&cluster, "! rconctl volume move data h1", "h1", "rconctl volume forget --force data");
+    assert!(said.contains("superseded"), "{said}");
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "data");
+}
+
+#[test]
+fn a_repeated_move_keeps_an_original_that_grows_during_the_comparison() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_a_large_original(&cluster, "h1");
+    let said = change_during(&cluster, "rconctl volume move data h1", "h2", &format!("echo new >>{ROWS}"));
+    assert!(said.contains("stays on node h2"), "{said}");
+    assert_eq!(shell(&cluster, "h2", &format!("tail -n 1 {ROWS}")), "new");
+}
+
+#[test]
+fn a_repeated_move_keeps_the_original_of_a_copy_that_loses_a_file_during_the_comparison() {
+    let Some(cluster) = cluster(2) else { return };
+    move_and_leave_a_large_original(&cluster, "h1");
+    let said = change_during(&cluster, "rconctl volume move data h1", "h1", &format!("rm {ROWS}"));
+    assert!(said.contains("stays on node h2"), "{said}");
+    shell(&cluster, "h2", &format!("test -s {ROWS}"));
+}
+
+/// The small volume `wal` has been compared, and the large `data` is being compared, when `change` runs on the destination.
+fn assert_originals_stay_after(change: &str, condition: &str) {
+    let Some(cluster) = cluster(2) else { return };
+    let directories = "for name in data wal; do directory=$(dirname $(rconctl volume inspect -f {{.Mountpoint}} $name))";
+    create_on_h2(&cluster, "--mount src=wal,dst=/wal");
+    shell(&cluster, "h1", "rconctl service exec db.1 sh -c 'date >/wal/segment; yes | head -c 64000000 >/data/rows'");
+    shell(&cluster, "h2", &format!("{directories}; mount --bind $directory $directory; done"));
+    shell(&cluster, "h1", "rconctl service scale db=0; rconctl volume move data h1");
+    shell(&cluster, "h2", &format!("{directories}; umount $directory; done"));
+    let said = change_during(&cluster, "! rconctl volume move wal h1", "h1", change);
+    assert!(said.contains(&format!("the copy of volume `wal` on node `h1` is {condition}; the original is kept")), "{said}");
+    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "data\nwal");
+}
+
+#[test]
+fn a_repeated_move_keeps_all_originals_if_a_copy_is_removed_after_its_comparison() {
+    assert_originals_stay_after("rconctl volume rm --force wal", "gone");
+}
+
+#[test]
+fn a_repeated_move_keeps_all_originals_if_a_copy_is_emptied_after_its_comparison() {
+    assert_originals_stay_after("rm $(rconctl volume inspect -f {{.Mountpoint}} wal)/segment", "empty");
+}
+
+/// Appends to a file on h2 while it is copied, which must fail the move. A second move must bring the whole file.
+fn assert_growing_file_fails_the_move(cluster: &Cluster) {
+    shell(cluster, "h2", &format!("head -c 32000000 /dev/urandom >{ROWS}"));
+    let said = change_during(cluster, "! rconctl volume move data h1", "h2", &format!("echo new >>{ROWS}"));
+    assert!(said.contains("files changed while they were read") && said.contains("rows") && !said.contains("--pause"), "{said}");
+    let checksum = format!("md5sum <{ROWS}");
+    let original = shell(cluster, "h2", &checksum);
+    assert_eq!(shell(cluster, "h1", &format!("rconctl volume move data h1 >/dev/null; {checksum}")).lines().last(), Some(&*original));
+}
+
+#[test]
+fn a_move_is_cancelled_if_a_process_of_the_host_writes_to_the_original() {
+    let Some(cluster) = cluster(2) else { return };
+    create_on_h2(&cluster, "");
+    assert_growing_file_fails_the_move(&cluster);
+}
+
+#[test]
+fn a_move_without_slots_is_cancelled_if_a_process_of_the_host_writes_to_the_original() {
+    let Some(cluster) = cluster(2) else { return };
+    shell(&cluster, "h2", "rconctl volume create data");
+    assert_growing_file_fails_the_move(&cluster);
+}
