@@ -96,7 +96,7 @@ pub(super) fn move_and_leave_a_large_original(cluster: &Cluster, to: &str) {
 /// Sets one byte of the large file in the copy, where the original has `y`, and repeats the move. The size and the times stay the same.
 pub(super) fn write_byte_and_move(cluster: &Cluster, byte: char, to: &str) -> String {
     let rows = "rows=$(rconctl volume inspect -f {{.Mountpoint}} data)/rows";
-    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=8000000 conv=notrunc; touch -r times $rows");
+    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=32000000 conv=notrunc; touch -r times $rows");
     shell(cluster, to, &format!("{rows}; {write}"));
     shell(cluster, "h1", &format!("rconctl volume move data {to}"))
 }

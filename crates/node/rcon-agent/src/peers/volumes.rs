@@ -128,6 +128,13 @@ impl ClusterVolumes {
         if has_its_files(&moved) { Ok(v1::VolumeView { warnings, ..moved }) } else { Err(name_taken(volume, to)) }
     }
 
+    /// Fails if a copy has been removed, emptied or opened for writing since it was listed.
+    async fn refuse_changed(&self, node: &Member, copy: &v1::VolumeView) -> Result<(), Failure> {
+        let was_emptied = |now: &v1::VolumeView| copy.is_empty == Some(false) && now.is_empty == Some(true);
+        let now = self.volume_on(node, &copy.name).await?;
+        if now.is_none_or(|now| now.generation != copy.generation || was_emptied(&now)) { Err(changed(&copy.name)) } else { Ok(()) }
+    }
+
     /// A connection of its own to a node's volumes.
     fn client(&self, member: &Member) -> Result<NodeVolumesClient<Channel>, Failure> {
         self.peers.connect(member).map(NodeVolumesClient::new)
@@ -180,6 +187,11 @@ fn check_destination(volume: &v1::VolumeView, existing: Option<&v1::VolumeView>,
 fn name_taken(volume: &v1::VolumeView, to: &Member) -> Failure {
     Failure::new(FailureKind::AlreadyExists, format!("node `{}` already has a volume `{}`", to.hostname, volume.name))
         .hint(format!("if its files are not needed, remove it first: `rconctl volume rm --node {} {}`", to.hostname, volume.name))
+}
+
+fn changed(name: &str) -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` or its copy may have changed during the move"))
+        .hint("run the same command again")
 }
 
 fn has_its_files(volume: &v1::VolumeView) -> bool {

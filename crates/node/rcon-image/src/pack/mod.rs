@@ -195,7 +195,7 @@ impl<W: Write> Packer<W> {
         self.omissions.add_file_flags(file, path);
         let version = |stat: &Stat| (stat.st_size, stat.st_mtime, stat.st_mtime_nsec);
         if fstat(file).is_ok_and(|now| version(&now) != version(before)) {
-            self.omissions.add(CHANGED, path);
+            self.omissions.add_named(CHANGED, path);
         }
     }
 

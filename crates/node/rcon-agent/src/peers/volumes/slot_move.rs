@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use self::originals::Originals;
-use super::{ClusterVolumes, POLL, RELEASE, check_destination, removal};
+use super::{ClusterVolumes, POLL, RELEASE, changed, check_destination, removal};
 use crate::cluster::members::Member;
 
 /// How long managers may be unavailable during a move. An election takes a few seconds.
@@ -150,11 +150,7 @@ impl Move {
             }
         }
         for copy in &copies {
-            let was_emptied = |now: &v1::VolumeView| copy.is_empty == Some(false) && now.is_empty == Some(true);
-            if self.cluster.volume_on(&self.to, &copy.name).await?.is_none_or(|now| now.generation != copy.generation || was_emptied(&now))
-            {
-                return Err(changed(&copy.name));
-            }
+            self.cluster.refuse_changed(&self.to, copy).await?;
         }
         Ok(())
     }
@@ -311,11 +307,6 @@ fn is_transient(failure: &Failure) -> bool {
 fn interrupted(asked: &v1::MoveVolumeRequest, failure: Failure) -> Failure {
     let again = format!("run the same command again; until then, the tasks that use `{}` may stay stopped", asked.volume);
     failure.during(format!("the move of volume `{}` was interrupted", asked.volume)).hint(again)
-}
-
-fn changed(name: &str) -> Failure {
-    Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` or its copy may have changed during the move"))
-        .hint("run the same command again")
 }
 
 fn superseded() -> Failure {

@@ -30,6 +30,7 @@ impl ClusterVolumes {
         let (moved, is_new) = match (self.copy(&volume, &from, to, now_ms).await, existing) {
             (Err(taken), Some(copy)) if taken.kind == FailureKind::AlreadyExists => {
                 let Comparison::Equal(warnings) = self.compare(&volume.name, &from, to).await? else { return Err(taken) };
+                self.refuse_changed(to, &copy).await?;
                 (v1::VolumeView { warnings, ..copy }, false)
             }
             (copied, _) => (copied?, true),

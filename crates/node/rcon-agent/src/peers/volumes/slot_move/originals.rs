@@ -21,13 +21,15 @@ pub(super) struct Originals<'a> {
     pub members: &'a [Member],
 }
 
-/// What a repeated move has found out about one original.
+/// What a move has found out about one original.
 enum Check {
     Empty,
     /// With what its copy lacks, such as sockets.
     Equal(Vec<String>),
     /// With the reason.
     Keep(String),
+    /// Other slots have been given it.
+    Reused,
 }
 
 impl Originals<'_> {
@@ -35,8 +37,10 @@ impl Originals<'_> {
     pub async fn remove(&self) -> Result<Vec<String>, Failure> {
         let mut warnings = Vec::new();
         for volume in self.volumes() {
-            self.copy_of(volume).await?;
-            warnings.extend(self.remove_one(volume).await?);
+            if !self.is_reused(&volume.name).await? {
+                self.copy_of(volume).await?;
+                warnings.extend(self.remove_one(volume).await?);
+            }
         }
         Ok(warnings)
     }
@@ -44,32 +48,42 @@ impl Originals<'_> {
     /// For a repeated command. The copies may have changed since the commit, and a difference may be a write or a loss.
     /// Equal originals are kept beside one that differs, since their slots need all of them to return.
     pub async fn remove_if_redundant(&self) -> Result<Vec<String>, Failure> {
-        let (mut equal, mut kept, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut checks, mut warnings) = (Vec::new(), Vec::new());
         for volume in self.volumes() {
             match self.check(volume).await? {
                 Check::Empty => warnings.extend(self.remove_one(volume).await?),
-                Check::Equal(left_out) => equal.push((volume, left_out)),
-                Check::Keep(why) => kept.push((volume, why)),
+                check => checks.push((volume, check)),
             }
         }
         // The comparisons can take minutes, in which a copy may have been removed or given up.
-        for volume in equal.iter().map(|(volume, _)| volume).chain(kept.iter().map(|(volume, _)| volume)) {
-            self.check_without_reading(volume).await?;
+        for (volume, check) in &mut checks {
+            if let Some(now) = self.check_without_reading(volume).await? {
+                *check = now;
+            }
         }
-        if let Some(why) = kept.first().map(|(first, _)| format!("it is used together with `{}`", first.name)) {
-            let (from, to) = self.nodes()?;
-            kept.extend(equal.into_iter().map(|(volume, _)| (volume, why.clone())));
-            let hint = |name: &str| kept_original_hint(name, &from.hostname, &to.hostname);
-            warnings.extend(kept.iter().map(|(volume, why)| old_copy_stays(&volume.name, from, why, &hint(&volume.name))));
-            return Ok(warnings);
-        }
-        for (volume, left_out) in equal {
-            // Removing the previous original may have taken long, too.
-            self.check_without_reading(volume).await?;
-            warnings.extend(left_out.iter().map(|warning| format!("volume `{}`: {warning}", volume.name)));
-            warnings.extend(self.remove_one(volume).await?);
+        let first_kept = checks.iter().find(|(_, check)| matches!(check, Check::Keep(_))).map(|(volume, _)| volume.name.clone());
+        for (volume, check) in checks {
+            let check = match (check, &first_kept) {
+                (Check::Equal(_), Some(name)) => Check::Keep(format!("it is used together with `{name}`")),
+                // Removing the previous original may have taken long, too.
+                (equal @ Check::Equal(_), None) => self.check_without_reading(volume).await?.unwrap_or(equal),
+                (check, _) => check,
+            };
+            warnings.extend(self.act_on(volume, check).await?);
         }
         Ok(warnings)
+    }
+
+    async fn act_on(&self, volume: &v1::MovedVolume, check: Check) -> Result<Vec<String>, Failure> {
+        let (name, (from, to)) = (&volume.name, self.nodes()?);
+        let left_out = match check {
+            Check::Empty => Vec::new(),
+            Check::Equal(left_out) => left_out,
+            Check::Keep(why) => return Ok(vec![old_copy_stays(name, from, &why, &kept_original_hint(name, &from.hostname, &to.hostname))]),
+            Check::Reused => return Ok(Vec::new()),
+        };
+        let not_removed = self.remove_one(volume).await?;
+        Ok(left_out.iter().map(|warning| format!("volume `{name}`: {warning}")).chain(not_removed).collect())
     }
 
     async fn check(&self, volume: &v1::MovedVolume) -> Result<Check, Failure> {
@@ -86,6 +100,9 @@ impl Originals<'_> {
 
     /// `None` if only a comparison can decide. Fails if the copy has lost its files or its slots.
     async fn check_without_reading(&self, volume: &v1::MovedVolume) -> Result<Option<Check>, Failure> {
+        if self.is_reused(&volume.name).await? {
+            return Ok(Some(Check::Reused));
+        }
         let (copy, (from, to)) = (self.copy_of(volume).await?, self.nodes()?);
         let original = match self.cluster.volume_on(from, &volume.name).await {
             Ok(Some(original)) => original,
@@ -103,15 +120,16 @@ impl Originals<'_> {
         Ok((original.is_empty == Some(true) && original.import_refusal.is_empty()).then_some(Check::Empty))
     }
 
-    /// The volume on the destination, if it is the one that the move has made and no command has taken it from its slots since.
+    /// Whether slots use the original again. Fails if a command has taken the copy from its slots.
+    async fn is_reused(&self, name: &str) -> Result<bool, Failure> {
+        let copies = patiently(|| self.cluster.control.recorded_volumes(name)).await.map_err(|failure| interrupted(self.asked, failure))?;
+        let is_current = |node: &[u8]| copies.iter().any(|copy| copy.node_id == node && !copy.is_standby && copy.condition != OBSOLETE);
+        if is_current(&self.plan.to_node_id) { Ok(is_current(&self.plan.from_node_id)) } else { Err(superseded()) }
+    }
+
+    /// The volume on the destination, if it is the one that the move has made.
     async fn copy_of(&self, volume: &v1::MovedVolume) -> Result<v1::VolumeView, Failure> {
         let (from, to) = self.nodes()?;
-        let recorded = patiently(|| self.cluster.control.recorded_volumes(&volume.name)).await;
-        let recorded = recorded.map_err(|failure| interrupted(self.asked, failure))?;
-        let is_current = |node: &[u8]| recorded.iter().any(|copy| copy.node_id == node && !copy.is_standby && copy.condition != OBSOLETE);
-        if !is_current(&self.plan.to_node_id) || is_current(&self.plan.from_node_id) {
-            return Err(superseded());
-        }
         let found = self.cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(self.asked, failure))?;
         found.filter(|copy| copy.created_ms == volume.created_ms).ok_or_else(|| original_is_kept(&volume.name, from, to, "gone"))
     }
