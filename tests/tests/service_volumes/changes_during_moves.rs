@@ -132,15 +132,15 @@ fn a_repeated_move_without_slots_keeps_the_original_of_a_copy_that_is_removed_du
 }
 
 #[test]
-fn a_repeated_move_leaves_an_original_that_another_replica_adopts_during_the_comparison() {
+fn a_repeated_move_keeps_an_original_that_another_replica_adopts_during_the_comparison() {
     let Some(cluster) = cluster(3) else { return };
     move_and_leave_a_large_original(&cluster, "h1");
     shell(&cluster, "h1", "rconctl service update --detach --no-resolve-image --replicas 2 --replicas-max-per-node 1 db");
+    eventually("db.2 has written to its volume", || cluster.rconctl("h1").line("service exec db.2 test -s /data/starts"));
     wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete", "data h3 db.2"]);
     shell(&cluster, "h1", "rconctl service scale db=0");
-    // A task has written to the copy, which the comparison finds only after `rows`.
-    let said = change_during(&cluster, "rconctl volume move --from h2 data h1", "h1", "rconctl volume adopt --from h3 data h2");
-    assert!(!said.contains("volume rm"), "{said}");
+    let said = change_during(&cluster, "! rconctl volume move --from h2 data h1", "h1", "rconctl volume adopt --from h3 data h2");
+    assert!(said.contains("superseded") && !said.contains("volume rm"), "{said}");
     shell(&cluster, "h2", &format!("test -s {ROWS}"));
 }
 

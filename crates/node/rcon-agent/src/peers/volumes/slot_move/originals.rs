@@ -21,15 +21,13 @@ pub(super) struct Originals<'a> {
     pub members: &'a [Member],
 }
 
-/// What a move has found out about one original.
+/// What a repeated move has found out about one original.
 enum Check {
     Empty,
     /// With what its copy lacks, such as sockets.
     Equal(Vec<String>),
     /// With the reason.
     Keep(String),
-    /// Other slots have been given it.
-    Reused,
 }
 
 impl Originals<'_> {
@@ -37,10 +35,8 @@ impl Originals<'_> {
     pub async fn remove(&self) -> Result<Vec<String>, Failure> {
         let mut warnings = Vec::new();
         for volume in self.volumes() {
-            if !self.is_reused(&volume.name).await? {
-                self.copy_of(volume).await?;
-                warnings.extend(self.remove_one(volume).await?);
-            }
+            self.copy_of(volume).await?;
+            warnings.extend(self.remove_one(volume).await?);
         }
         Ok(warnings)
     }
@@ -61,7 +57,7 @@ impl Originals<'_> {
                 *check = now;
             }
         }
-        let first_kept = checks.iter().find(|(_, check)| matches!(check, Check::Keep(_))).map(|(volume, _)| volume.name.clone());
+        let mut first_kept = checks.iter().find(|(_, check)| matches!(check, Check::Keep(_))).map(|(volume, _)| volume.name.clone());
         for (volume, check) in checks {
             let check = match (check, &first_kept) {
                 (Check::Equal(_), Some(name)) => Check::Keep(format!("it is used together with `{name}`")),
@@ -69,6 +65,9 @@ impl Originals<'_> {
                 (equal @ Check::Equal(_), None) => self.check_without_reading(volume).await?.unwrap_or(equal),
                 (check, _) => check,
             };
+            if matches!(check, Check::Keep(_)) {
+                first_kept.get_or_insert_with(|| volume.name.clone());
+            }
             warnings.extend(self.act_on(volume, check).await?);
         }
         Ok(warnings)
@@ -80,7 +79,6 @@ impl Originals<'_> {
             Check::Empty => Vec::new(),
             Check::Equal(left_out) => left_out,
             Check::Keep(why) => return Ok(vec![old_copy_stays(name, from, &why, &kept_original_hint(name, &from.hostname, &to.hostname))]),
-            Check::Reused => return Ok(Vec::new()),
         };
         let not_removed = self.remove_one(volume).await?;
         Ok(left_out.iter().map(|warning| format!("volume `{name}`: {warning}")).chain(not_removed).collect())
@@ -100,9 +98,6 @@ impl Originals<'_> {
 
     /// `None` if only a comparison can decide. Fails if the copy has lost its files or its slots.
     async fn check_without_reading(&self, volume: &v1::MovedVolume) -> Result<Option<Check>, Failure> {
-        if self.is_reused(&volume.name).await? {
-            return Ok(Some(Check::Reused));
-        }
         let (copy, (from, to)) = (self.copy_of(volume).await?, self.nodes()?);
         let original = match self.cluster.volume_on(from, &volume.name).await {
             Ok(Some(original)) => original,
@@ -120,15 +115,16 @@ impl Originals<'_> {
         Ok((original.is_empty == Some(true) && original.import_refusal.is_empty()).then_some(Check::Empty))
     }
 
-    /// Whether slots use the original again. Fails if a command has taken the copy from its slots.
-    async fn is_reused(&self, name: &str) -> Result<bool, Failure> {
+    /// Fails if a command has taken the copy from its slots, or has given the original to any.
+    async fn refuse_superseded(&self, name: &str) -> Result<(), Failure> {
         let copies = patiently(|| self.cluster.control.recorded_volumes(name)).await.map_err(|failure| interrupted(self.asked, failure))?;
         let is_current = |node: &[u8]| copies.iter().any(|copy| copy.node_id == node && !copy.is_standby && copy.condition != OBSOLETE);
-        if is_current(&self.plan.to_node_id) { Ok(is_current(&self.plan.from_node_id)) } else { Err(superseded()) }
+        if is_current(&self.plan.to_node_id) && !is_current(&self.plan.from_node_id) { Ok(()) } else { Err(superseded()) }
     }
 
-    /// The volume on the destination, if it is the one that the move has made.
+    /// The volume on the destination, if it is the one that the move has made and no other command has superseded the move.
     async fn copy_of(&self, volume: &v1::MovedVolume) -> Result<v1::VolumeView, Failure> {
+        self.refuse_superseded(&volume.name).await?;
         let (from, to) = self.nodes()?;
         let found = self.cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(self.asked, failure))?;
         found.filter(|copy| copy.created_ms == volume.created_ms).ok_or_else(|| original_is_kept(&volume.name, from, to, "gone"))
