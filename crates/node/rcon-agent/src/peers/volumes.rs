@@ -113,6 +113,9 @@ impl ClusterVolumes {
         // Where both failed, the sender's end is the reason.
         let left_out =
             fed.map_err(|failure| failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname)))?;
+        if let Some(files) = changed_files(&left_out) {
+            return Err(written_to(&volume.name, from, files));
+        }
         let during = format!("could not write volume `{}` on node `{}`", volume.name, to.hostname);
         let moved = match imported.map_err(status_to_failure) {
             Ok(moved) => moved.into_inner(),
@@ -194,6 +197,12 @@ fn changed(name: &str) -> Failure {
         .hint("run the same command again")
 }
 
+fn written_to(name: &str, node: &Member, files: &str) -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, format!("files changed while they were read: {files}"))
+        .during(format!("volume `{name}` has been written to in the meantime"))
+        .hint(format!("stop whatever writes to it on node `{}`, and run the same command again", node.hostname))
+}
+
 fn has_its_files(volume: &v1::VolumeView) -> bool {
     volume.driver == LOCAL && volume.options.is_empty()
 }
@@ -205,7 +214,7 @@ async fn volumes_of(channel: Channel, asked: &v1::ListVolumesRequest) -> Result<
 }
 
 /// Hands an archive on. Without its last message, which only comes after a whole one, nothing is kept on the other side.
-/// Returns the warnings of its last piece. Fails if files changed meanwhile, since the copy may lack those changes.
+/// Returns the warnings of its last piece. If they name changed files, the copy may lack those changes and is not completed.
 async fn feed(
     mut archive: Streaming<v1::TarPiece>,
     head: v1::CreateVolumeRequest,
@@ -219,11 +228,8 @@ async fn feed(
                 warnings = piece.warnings;
                 Part::Data(piece.data)
             }
+            None if changed_files(&warnings).is_some() => break,
             None => {
-                if let Some(files) = changed_files(&warnings) {
-                    let failure = Failure::new(FailureKind::FailedPrecondition, format!("files changed while they were read: {files}"));
-                    return Err(failure.hint("stop the process on that node that writes to them, and run the same command again"));
-                }
                 let _ = sender.send(v1::ImportVolumeRequest { part: Some(Part::Complete(true)) }).await;
                 break;
             }

@@ -27,13 +27,16 @@ impl ClusterVolumes {
         check(&volume, to)?;
         let existing = self.volume_on(to, &volume.name).await?.filter(|there| has_its_files(there) && there.is_empty != Some(true));
         let now_ms = UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(0));
+        let stays = format!("volume `{}` stays on node `{}`", volume.name, from.hostname);
         let (moved, is_new) = match (self.copy(&volume, &from, to, now_ms).await, existing) {
             (Err(taken), Some(copy)) if taken.kind == FailureKind::AlreadyExists => {
                 let Comparison::Equal(warnings) = self.compare(&volume.name, &from, to).await? else { return Err(taken) };
                 self.refuse_changed(to, &copy).await?;
                 (v1::VolumeView { warnings, ..copy }, false)
             }
-            (copied, _) => (copied?, true),
+            (Err(failure), _) if matches!(failure.kind, FailureKind::AlreadyExists | FailureKind::NotFound) => return Err(failure),
+            (Err(failure), _) => return Err(failure.during(stays)),
+            (Ok(copy), _) => (copy, true),
         };
         let (mut source, mut target) = (self.client(&from)?, self.client(to)?);
         let Err(failure) = source.remove(removal(&volume)).await.map_err(status_to_failure) else {
@@ -42,7 +45,7 @@ impl ClusterVolumes {
         };
         // Only a refusal proves that the original is still there.
         if is_new && failure.kind == FailureKind::FailedPrecondition && target.remove(removal(&moved)).await.is_ok() {
-            return Err(failure.during(format!("volume `{}` stays on node `{}`", volume.name, from.hostname)));
+            return Err(failure.during(stays));
         }
         let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
         Err(failure.during(during).hint("run the same command again"))
