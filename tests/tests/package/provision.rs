@@ -203,6 +203,28 @@ fn a_locked_cluster_of_the_last_release_is_upgraded_under_load_and_a_failure_sto
     assert_eq!(upgraded(), 3);
 }
 
+#[test]
+#[ignore = "boots a Debian; `./dev test --only package` runs it"]
+fn a_failed_start_names_its_cause_however_many_processes_outlive_the_daemon() {
+    let Some(debian) = machine_can().then(|| Debian::boot(1)).flatten() else { return };
+    let Some(laptop) = laptop(&debian) else { return };
+    provision(&laptop, "--package rcon_0.2.0_*.deb root@10.99.0.11").unwrap();
+    package("0.3.0", laptop.home());
+    // systemd logs each process that remains in the unit, at every start and stop.
+    let leave_processes = r#"mkdir /etc/systemd/system/rcond.service.d && cd /etc/systemd/system/rcond.service.d
+        { echo '[Service]'; yes 'ExecStartPost=/usr/bin/setsid --fork sleep 10000' | head -n 20; } >processes.conf
+        systemctl daemon-reload && systemctl restart rcond && systemctl stop rcond"#;
+    debian.run("h1", leave_processes).unwrap();
+    debian.run("h1", "echo 'misspelt = 1' >>/etc/rcond/rcond.toml").unwrap();
+
+    for (version, step) in [("0.2.0", "restart rcond"), ("0.3.0", "upgrade rcon")] {
+        let error = provision(&laptop, &format!("--package rcon_{version}_*.deb root@10.99.0.11")).unwrap_err().to_string();
+        for expected in [step, "unknown field `misspelt`", "status=1/FAILURE"] {
+            assert!(error.contains(expected), "no `{expected}` in: {error}");
+        }
+    }
+}
+
 fn assert_refused_if_a_manager_stops_while_apt_runs(debian: &Debian, laptop: &Laptop<'_>, words: &str) {
     let slow_apt = r#"touch /run/apt-runs; while [ -e $0 ]; do sleep 1; done; exec /usr/bin/apt-get "$@""#;
     on_all(debian, &format!("cd /usr/local/bin; printf '%s\\n' '#!/bin/sh' '{slow_apt}' >apt-get; chmod +x apt-get"));

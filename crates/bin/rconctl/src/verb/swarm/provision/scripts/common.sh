@@ -32,8 +32,17 @@ flag() {
     if "$@" >/dev/null 2>&1; then echo "$key=yes"; else echo "$key=no"; fi
 }
 
+# Prints rcond's last output and how it exited. The unit's other entries could displace these: systemd lists each remaining process at
+# every restart, and containers may log there too.
+explain_failed_start() {
+    process_exited=98e322203f7a4ed290d09fe03c09fe15 # SD_MESSAGE_UNIT_PROCESS_EXIT
+    timeout 10 journalctl --sync 2>/dev/null || true
+    journalctl --quiet --lines 8 --output cat --no-pager \
+        _SYSTEMD_UNIT=rcond.service _TRANSPORT=stdout + UNIT=rcond.service MESSAGE_ID=$process_exited || true
+}
+
 restart_rcond() {
     systemctl restart rcond.service && return
-    journalctl --unit rcond.service --lines 12 --output cat --no-pager >&2 || true
+    explain_failed_start >&2
     return 1
 }

@@ -46,7 +46,7 @@ install_deb() {
     apt_get install --no-remove --no-install-recommends ./rcon.deb || {
         ! is_apt_locked || exit $locked_status
         # dpkg does not say why rcond did not start.
-        systemctl --quiet is-active rcond.service || journalctl --quiet --unit rcond.service --lines 12 --output cat --no-pager
+        systemctl --quiet is-active rcond.service || explain_failed_start
         return 1
     }
 }
