@@ -215,14 +215,26 @@ fn a_failed_start_names_its_cause_however_many_processes_outlive_the_daemon() {
         { echo '[Service]'; yes 'ExecStartPost=/usr/bin/setsid --fork sleep 10000' | head -n 20; } >processes.conf
         systemctl daemon-reload && systemctl restart rcond && systemctl stop rcond"#;
     debian.run("h1", leave_processes).unwrap();
-    debian.run("h1", "echo 'misspelt = 1' >>/etc/rcond/rcond.toml").unwrap();
+    let remaining = debian.run("h1", "journalctl --sync && journalctl --unit rcond | grep '(sleep) remains running'").unwrap();
+    assert!(remaining.lines().count() >= 20, "{remaining}");
 
-    for (version, step) in [("0.2.0", "restart rcond"), ("0.3.0", "upgrade rcon")] {
+    let error_after = |mistake: &str, version: &str, expected: [&str; 3]| {
+        // The journal is read from the start of a second.
+        debian.run("h1", &format!("systemctl stop rcond && {mistake} && systemctl daemon-reload && sleep 1")).unwrap();
         let error = provision(&laptop, &format!("--package rcon_{version}_*.deb root@10.99.0.11")).unwrap_err().to_string();
-        for expected in [step, "unknown field `misspelt`", "status=1/FAILURE"] {
-            assert!(error.contains(expected), "no `{expected}` in: {error}");
-        }
-    }
+        assert!(expected.iter().all(|text| error.contains(text)), "not all of {expected:?} in: {error}");
+        error
+    };
+    let (settings, drop_in) = ("/etc/rcond/rcond.toml", "/etc/systemd/system/rcond.service.d/proxy.conf");
+    error_after(&format!("echo 'misspelt = 1' >>{settings}"), "0.2.0", ["restart rcond", "unknown field `misspelt`", "status=1/FAILURE"]);
+
+    // Here rcond never runs, so its last output is that of the previous failure.
+    let missing_file = format!("printf '%s\\n' '[Service]' EnvironmentFile=/etc/absent >{drop_in}");
+    let error = error_after(&missing_file, "0.2.0", ["restart rcond", "Failed to load environment files", "result 'resources'"]);
+    assert!(!error.contains("misspelt"), "{error}");
+
+    let other_key = format!("rm {drop_in} && sed -i s/misspelt/mistyped/ {settings}");
+    error_after(&other_key, "0.3.0", ["upgrade rcon", "unknown field `mistyped`", "status=1/FAILURE"]);
 }
 
 fn assert_refused_if_a_manager_stops_while_apt_runs(debian: &Debian, laptop: &Laptop<'_>, words: &str) {

@@ -9,6 +9,7 @@ lock_file=/run/rcon-provision.lock
 founder_file=/run/rcon-provision.founder
 # Exists while the files of a tarball are incomplete.
 unpacking=/var/cache/rcon-provision.unpacking
+script_started=$(date +%s)
 
 has() {
     command -v "$1" >/dev/null 2>&1
@@ -32,13 +33,17 @@ flag() {
     if "$@" >/dev/null 2>&1; then echo "$key=yes"; else echo "$key=no"; fi
 }
 
-# Prints rcond's last output and how it exited. The unit's other entries could displace these: systemd lists each remaining process at
-# every restart, and containers may log there too.
+# journal OPTION…: the matching messages since this script started.
+journal() {
+    journalctl --quiet --since "@$script_started" --output cat --no-pager "$@" || true
+}
+
+# Prints rcond's last output, then systemd's last complaints. The unit's last entries would not do: systemd lists each remaining process
+# at every restart, and containers may log there too.
 explain_failed_start() {
-    process_exited=98e322203f7a4ed290d09fe03c09fe15 # SD_MESSAGE_UNIT_PROCESS_EXIT
     timeout 10 journalctl --sync 2>/dev/null || true
-    journalctl --quiet --lines 8 --output cat --no-pager \
-        _SYSTEMD_UNIT=rcond.service _TRANSPORT=stdout + UNIT=rcond.service MESSAGE_ID=$process_exited || true
+    journal _SYSTEMD_UNIT=rcond.service _TRANSPORT=stdout | tail -n 6
+    journal --priority notice UNIT=rcond.service | grep -v -e 'left-over process' -e 'indicates unclean termination' | tail -n 6
 }
 
 restart_rcond() {
