@@ -223,6 +223,7 @@ fn a_failed_start_names_its_cause_however_many_processes_outlive_the_daemon() {
         debian.run("h1", &format!("systemctl stop rcond && {mistake} && systemctl daemon-reload && sleep 1")).unwrap();
         let error = provision(&laptop, &format!("--package rcon_{version}_*.deb root@10.99.0.11")).unwrap_err().to_string();
         assert!(expected.iter().all(|text| error.contains(text)), "not all of {expected:?} in: {error}");
+        assert!(!error.contains("left-over process") && !error.contains("unclean termination"), "{error}");
         error
     };
     let (settings, drop_in) = ("/etc/rcond/rcond.toml", "/etc/systemd/system/rcond.service.d/proxy.conf");
