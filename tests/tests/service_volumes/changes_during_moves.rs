@@ -14,7 +14,7 @@ const ROWS: &str = "$(rconctl volume inspect -f {{.Mountpoint}} data)/rows";
 const ADOPT: &str = "rconctl volume adopt --from h1 data h2";
 
 /// Runs `moving` on h1, and `change` on a host while h2 is sending the file `rows`. Returns what the first has printed.
-fn change_during(cluster: &Cluster, moving: &str, host: &str, change: &str) -> String {
+pub(super) fn change_during(cluster: &Cluster, moving: &str, host: &str, change: &str) -> String {
     change_at_rate(cluster, moving, 500_000, || drop(shell(cluster, host, change)))
 }
 
@@ -81,7 +81,7 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_loses_a_file_during_the_com
 }
 
 /// Leaves the originals of the large volume `data` and the small `wal`. A move that names `wal` compares that first.
-fn cluster_with_two_originals() -> Option<Cluster> {
+pub(super) fn cluster_with_two_originals() -> Option<Cluster> {
     let cluster = cluster(2)?;
     let directories = "for name in data wal; do directory=$(dirname $(rconctl volume inspect -f {{.Mountpoint}} $name))";
     create_on_h2(&cluster, "--mount src=wal,dst=/wal");

@@ -4,6 +4,7 @@ mod archives;
 mod binds;
 mod changes_during_moves;
 mod destinations;
+mod host_writes;
 mod identity;
 mod mistakes;
 mod moves;

@@ -126,3 +126,36 @@ fn a_repeated_move_removes_the_original_of_a_copy_that_an_older_release_made() {
     h1.line("volume move data h1").unwrap();
     assert_eq!(cluster.rconctl("h2").line("volume ls -q").unwrap(), "");
 }
+
+#[test]
+fn a_move_from_an_older_node_is_cancelled_if_its_host_changes_a_file_during_the_copy() {
+    let Some(release) = machine_can().then(|| older_build(RELEASE_WITH_ROUTES)).flatten() else { return };
+    let older = Programs::of(&release);
+    let cluster = Cluster::one_manager_with(vec![HostOptions::default(), older.host()]);
+    let h1 = cluster.rconctl("h1");
+    let in_volume = |host: &str, line: &str| {
+        let line = format!("set -e; cd $(rconctl volume inspect -f {{{{.Mountpoint}}}} data); {line}");
+        cluster.lab.run(host, &["sh", "-c", &line]).unwrap().success().unwrap()
+    };
+    cluster.rconctl("h2").line("volume create data").unwrap();
+    in_volume("h2", "echo old >orders; head -c 32000000 /dev/urandom >rows");
+    in_volume("h2", "tc qdisc add dev eth0 root tbf rate 4mbit burst 70k latency 100ms");
+    let refusal = std::thread::scope(|scope| {
+        let moving = scope.spawn(|| cluster.rconctl("h1").line("volume move data h1"));
+        eventually("h2 has sent the first file", || {
+            let sent = in_volume("h2", "tc -s qdisc show dev eth0 | awk '/Sent/ { print $2 }'");
+            ensure!(sent.trim().parse::<u64>()? > 500_000, "{sent} bytes");
+            Ok(())
+        });
+        in_volume("h2", "echo new >orders; tc qdisc del dev eth0 root");
+        moving.join().unwrap().unwrap_err().to_string()
+    });
+    assert!(refusal.contains("stays on node `h2`") && refusal.contains("has been written to"), "{refusal}");
+
+    // Each read of such a file can turn more of its holes into data.
+    in_volume("h2", "fallocate -l 64M log; dd if=rows of=log bs=1M count=1 conv=notrunc,fsync; dd if=log iflag=nocache count=0");
+    let moved = h1.finish(&["volume", "move", "data", "h1"]).unwrap();
+    assert!(moved.stderr.contains("node h2 runs an older release"), "{moved:?}");
+    assert_eq!(in_volume("h1", "cat orders").trim(), "new");
+    assert_eq!(cluster.rconctl("h2").line("volume ls -q").unwrap(), "");
+}

@@ -36,7 +36,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
         "Backups/Store" | "Backups/Read" => Some(CONTAINER),
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
-        "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" => Some(BULK),
+        "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" | "NodeVolumes/Fingerprint" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
         "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
         "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),

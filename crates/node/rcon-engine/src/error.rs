@@ -217,6 +217,22 @@ pub enum EngineError {
     /// A volume was to go only as it had been seen.
     #[error("volume `{0}` has been used in the meantime")]
     VolumeUsedSince(String),
+    /// The files of a volume have changed since they were copied.
+    #[error("volume `{volume}` has been written to in the meantime; the latest change was to `{latest}`")]
+    VolumeChanged {
+        /// The volume.
+        volume: String,
+        /// A path in it.
+        latest: String,
+    },
+    /// A copy of a volume would miss what a process writes later.
+    #[error("a process of the host has `{file}` open for writing in volume `{volume}`")]
+    VolumeOpenForWriting {
+        /// The volume.
+        volume: String,
+        /// A path in it.
+        file: String,
+    },
     /// No driver of that name.
     #[error("unknown volume driver `{0}`")]
     UnknownDriver(String),
@@ -334,6 +350,8 @@ impl EngineError {
             | Self::MountLost { .. }
             | Self::VolumeHasFiles(_)
             | Self::VolumeUsedSince(_)
+            | Self::VolumeChanged { .. }
+            | Self::VolumeOpenForWriting { .. }
             | Self::Plugin { .. }
             | Self::NoLog(_)
             | Self::Replica(_)
@@ -404,6 +422,9 @@ impl EngineError {
             Self::MountLost { .. } => "stop all of these containers, and start them again; \
                 rcond loses mounts if it restarts in a new mount namespace, or if its data is mounted anew".into(),
             Self::VolumeUsedSince(_) => "try again while no container uses it".into(),
+            Self::VolumeChanged { .. } | Self::VolumeOpenForWriting { .. } => {
+                "stop whatever writes to the volume on its host, and run the same command again".into()
+            }
             Self::VolumeHasFiles(_) => "give the name of a new volume".into(),
             Self::UnknownDriver(_) => {
                 "start its plugin, with a socket in /run/docker/plugins; the driver `local` is built in".into()

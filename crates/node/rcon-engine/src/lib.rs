@@ -71,7 +71,7 @@ pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
 pub use engine::{
     ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, PrunedVolumes, ReadFiles,
-    WaitCondition, directory_bytes, remove_directory,
+    RemovalCondition, WaitCondition, directory_bytes, remove_directory,
 };
 pub use error::EngineError;
 pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};

@@ -11,8 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use rcon_engine::{
-    CreateRequest, Engine, EngineError, IncomingSnapshot, NetworkFiles, ReplicaInfo, ReplicaSettings, ReplicaSnapshot, VolumeContent,
-    VolumeRequest,
+    CreateRequest, Engine, EngineError, IncomingSnapshot, NetworkFiles, RemovalCondition, ReplicaInfo, ReplicaSettings, ReplicaSnapshot,
+    VolumeContent, VolumeRequest,
 };
 use rcon_types::{ContainerId, Mount};
 use tokio::sync::mpsc;
@@ -261,6 +261,38 @@ async fn containers_start_only_with_the_image_mounted_and_block_conversions_whil
     within(node.engine.remove(id, true, false)).await.unwrap();
     assert!(node.engine.remove_volume("data", false, Some(0)).await.is_err());
     assert_eq!(node.rows(), "run\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_conversion_deletes_a_file_that_a_process_of_the_host_has_open_for_writing() {
+    let Some(node) = Node::plain().await else { return };
+    let open = || File::options().append(true).open(node.data().join("rows")).unwrap();
+    let mut writer = open();
+    assert!(node.convert(&["data"]).await.unwrap_err().to_string().contains("has `rows` open for writing"));
+    writer.write_all(b" two").unwrap();
+    drop(writer);
+    node.convert(&["data"]).await.unwrap();
+
+    let mut writer = open();
+    assert!(node.engine.revert_volumes(ID).await.unwrap_err().to_string().contains("has `rows` open for writing"));
+    writer.write_all(b" three").unwrap();
+    drop(writer);
+    node.engine.revert_volumes(ID).await.unwrap();
+    assert!(node.is_plain() && node.rows() == "one two three");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mounted_volume_is_removed_only_with_the_fingerprint_of_its_files() {
+    let Some(node) = Node::plain().await else { return };
+    node.convert(&["data"]).await.unwrap();
+    let condition =
+        async || RemovalCondition { generation: None, fingerprint: Some(node.engine.volume_fingerprint("data", None).await.unwrap()) };
+    let outdated = condition().await;
+    node.write("two");
+    assert!(matches!(node.engine.remove_volume_if("data", false, outdated).await, Err(EngineError::VolumeChanged { .. })));
+    assert_eq!(node.rows(), "two");
+    node.engine.remove_volume_if("data", false, condition().await).await.unwrap();
+    assert!(node.info().volumes.is_empty() && !node.data().exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

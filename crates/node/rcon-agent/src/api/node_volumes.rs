@@ -10,7 +10,7 @@ use rcon_rpc::{
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::{standby::StandbyService, volumes::VolumesService};
+use super::{standby::StandbyService, volumes::VolumesService, wire::reply};
 use crate::{cluster::members::Members, operations, peers::volumes::PRIVILEGE, session::ledger::Ledger};
 
 /// This node's volumes for managers. It answers once the agent has given it the parts.
@@ -87,5 +87,9 @@ impl NodeVolumesHandler for NodeVolumesService {
 
     async fn remove(&self, request: Request<v1::RemoveVolumeRequest>) -> Result<Response<v1::RemoveVolumeResponse>, Status> {
         self.admit(&request).await?.remove(request).await
+    }
+
+    async fn fingerprint(&self, request: Request<v1::FingerprintVolumeRequest>) -> Result<Response<v1::VolumeFingerprint>, Status> {
+        reply(self.admit(&request).await?.0.fingerprint(request.get_ref()).await)
     }
 }

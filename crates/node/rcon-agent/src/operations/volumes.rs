@@ -6,7 +6,7 @@ mod needed;
 
 use std::sync::Arc;
 
-use rcon_engine::{Engine, EngineError, VolumeInfo, VolumeRequest};
+use rcon_engine::{Engine, EngineError, RemovalCondition, VolumeInfo, VolumeRequest};
 use rcon_image::Packing;
 use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind, VolumeName};
@@ -97,6 +97,9 @@ impl Volumes {
 
     /// Removes a volume that no container uses, with its files.
     pub async fn remove(&self, asked: v1::RemoveVolumeRequest) -> Result<(), Failure> {
+        if asked.files_only && asked.fingerprint.is_some() {
+            return Err(Failure::new(FailureKind::InvalidArgument, "`fingerprint` cannot be combined with `files_only`"));
+        }
         if asked.files_only {
             return Ok(self.published(self.engine.clear_volume(&asked.volume, asked.generation).await).await?);
         }
@@ -108,12 +111,18 @@ impl Volumes {
                 other => other?,
             }
         }
-        match self.engine.remove_volume(&asked.volume, asked.force, asked.generation).await {
+        let condition = RemovalCondition { generation: asked.generation, fingerprint: asked.fingerprint };
+        match self.engine.remove_volume_if(&asked.volume, asked.force, condition).await {
             Err(EngineError::UnknownVolume(_)) if asked.force => {}
             other => other.map_err(|error| self.with_service_hint(error))?,
         }
         self.inventory.publish().await;
         Ok(())
+    }
+
+    /// The fingerprint of a volume's files, which must be the expected one if the request has that.
+    pub async fn fingerprint(&self, asked: &v1::FingerprintVolumeRequest) -> Result<v1::VolumeFingerprint, Failure> {
+        Ok(v1::VolumeFingerprint { fingerprint: self.engine.volume_fingerprint(&asked.volume, asked.expected).await? })
     }
 
     /// The container of an unfinished task cannot be removed by hand, so the hint names its service.

@@ -1,6 +1,7 @@
 //! Asking the nodes for their volumes, and moving one.
 
 mod comparison;
+mod fingerprint;
 mod listing;
 mod slot_move;
 mod unused_move;
@@ -23,6 +24,7 @@ use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use self::fingerprint::{Fingerprint, Fingerprinter, written_to};
 use super::client::Peers;
 use crate::cluster::{control::Control, members::Member};
 
@@ -101,20 +103,28 @@ impl ClusterVolumes {
     }
 
     /// Streams a volume into a new or empty one on another node, which gets `created_ms`. Its warnings say what was not kept.
-    async fn copy(&self, volume: &v1::VolumeView, from: &Member, to: &Member, created_ms: u64) -> Result<v1::VolumeView, Failure> {
+    /// The fingerprint is that of the original.
+    async fn copy(
+        &self,
+        volume: &v1::VolumeView,
+        from: &Member,
+        to: &Member,
+        created_ms: u64,
+    ) -> Result<(v1::VolumeView, Fingerprint), Failure> {
         let existing = self.volume_on(to, &volume.name).await?;
         check_destination(volume, existing.as_ref(), to)?;
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
-        let export = v1::ExportVolumeRequest { volume: volume.name.clone(), compression: v1::Compression::Zstd.into(), pause: false };
-        let archive = source.export(export).await.map_err(status_to_failure)?.into_inner();
+        let fingerprinter = Fingerprinter::new(self.fingerprint(from, &volume.name).await?);
+        let archive = source.export(export_to_copy(&volume.name)).await.map_err(status_to_failure)?.into_inner();
         let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), created_ms, ..Default::default() };
         let (sender, messages) = mpsc::channel(PIECES);
-        let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
+        let (fed, imported) =
+            tokio::join!(feed(archive, head, sender, &fingerprinter), target.import(Request::new(ReceiverStream::new(messages))));
         // Where both failed, the sender's end is the reason.
         let left_out =
             fed.map_err(|failure| failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname)))?;
         if let Some(files) = changed_files(&left_out) {
-            return Err(written_to(&volume.name, from, files));
+            return Err(written_to(&volume.name, from, &format!("files changed while they were read: {files}")));
         }
         let during = format!("could not write volume `{}` on node `{}`", volume.name, to.hostname);
         let moved = match imported.map_err(status_to_failure) {
@@ -128,7 +138,8 @@ impl ClusterVolumes {
             Err(failure) => return Err(failure.during(during)),
         };
         let warnings = left_out.iter().chain(&moved.warnings).map(|warning| format!("volume `{}`: {warning}", volume.name)).collect();
-        if has_its_files(&moved) { Ok(v1::VolumeView { warnings, ..moved }) } else { Err(name_taken(volume, to)) }
+        let fingerprint = fingerprinter.finish().await?;
+        if has_its_files(&moved) { Ok((v1::VolumeView { warnings, ..moved }, fingerprint)) } else { Err(name_taken(volume, to)) }
     }
 
     /// Fails if a copy has been removed, emptied or opened for writing since it was listed.
@@ -171,6 +182,10 @@ fn named(name: &str) -> v1::ListVolumesRequest {
     v1::ListVolumesRequest { filters: vec![format!("name={name}")], contents: true, ..Default::default() }
 }
 
+fn export_to_copy(name: &str) -> v1::ExportVolumeRequest {
+    v1::ExportVolumeRequest { volume: name.to_owned(), compression: v1::Compression::Zstd.into(), pause: false }
+}
+
 fn removal(volume: &v1::VolumeView) -> v1::RemoveVolumeRequest {
     v1::RemoveVolumeRequest { volume: volume.name.clone(), generation: Some(volume.generation), ..Default::default() }
 }
@@ -197,12 +212,6 @@ fn changed(name: &str) -> Failure {
         .hint("run the same command again")
 }
 
-fn written_to(name: &str, node: &Member, files: &str) -> Failure {
-    Failure::new(FailureKind::FailedPrecondition, format!("files changed while they were read: {files}"))
-        .during(format!("volume `{name}` has been written to in the meantime"))
-        .hint(format!("stop whatever writes to it on node `{}`, and run the same command again", node.hostname))
-}
-
 fn has_its_files(volume: &v1::VolumeView) -> bool {
     volume.driver == LOCAL && volume.options.is_empty()
 }
@@ -219,12 +228,14 @@ async fn feed(
     mut archive: Streaming<v1::TarPiece>,
     head: v1::CreateVolumeRequest,
     sender: mpsc::Sender<v1::ImportVolumeRequest>,
+    fingerprinter: &Fingerprinter,
 ) -> Result<Vec<String>, Failure> {
     let (mut part, mut warnings) = (Part::Head(head), Vec::new());
     // Nobody listens any more: the answer says why.
     while sender.send(v1::ImportVolumeRequest { part: Some(part) }).await.is_ok() {
         part = match archive.message().await.map_err(status_to_failure)? {
             Some(piece) => {
+                fingerprinter.add(&piece.data).await;
                 warnings = piece.warnings;
                 Part::Data(piece.data)
             }

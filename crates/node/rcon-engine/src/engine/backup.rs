@@ -13,7 +13,13 @@ use tokio::sync::oneshot;
 
 use crate::{
     archive::{ArchiveInput, ArchiveOutput, PieceWriter, output, unpack},
-    engine::{Engine, Inner, blocking, create::random, files::packing, now_ms, volumes::Volumes},
+    engine::{
+        Engine, Inner, blocking,
+        create::random,
+        files::packing,
+        now_ms,
+        volumes::{RemovalCondition, Volumes},
+    },
     error::EngineError,
     limits::BIND_READ,
     store::Change,
@@ -193,7 +199,7 @@ impl Inner {
         let is_others = matches!(outcome, Err(EngineError::VolumeHasFiles(_) | EngineError::VolumeInUse { .. }));
         if outcome.is_err() && !was_there && !is_others {
             // Nobody has seen more of it than its name.
-            if let Err(error) = self.remove_volume(&name, true, None).await {
+            if let Err(error) = self.remove_volume(&name, true, RemovalCondition::default()).await {
                 tracing::warn!(volume = %name, error = %error.failure(), "could not remove a volume whose import failed");
             }
         }
@@ -344,7 +350,11 @@ pub(super) struct Held {
 }
 
 impl Held {
-    fn data(&self) -> std::path::PathBuf {
+    pub(super) fn name(&self) -> &VolumeName {
+        &self.volume.record.name
+    }
+
+    pub(super) fn data(&self) -> std::path::PathBuf {
         self.volumes.paths.data(&self.volume.record.name)
     }
 

@@ -24,14 +24,14 @@ use crate::{
         blocking,
         replica_upkeep::record,
         replicas::{on, sweep},
-        volumes::Volumes,
+        volumes::{RemovalCondition, Volumes},
     },
     error::EngineError,
     overlay::unmount,
     replica::{Contents, State, bind, is_mounted},
     store::Change,
     unrecorded::names,
-    volume::{VolumeRecord, VolumeRequest, copy::clone_content, is_empty, is_mount_point, mount_below, size_of, staging},
+    volume::{VolumeRecord, VolumeRequest, copy::clone_content, fingerprint, is_empty, is_mount_point, mount_below, size_of, staging},
 };
 
 /// Volumes that nobody can mount or remove while this value lives.
@@ -121,14 +121,14 @@ impl Inner {
     }
 
     /// Removes a volume, and then its files if they are in a replica. After a crash in between, those get a volume again.
-    pub(super) async fn remove_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
-        let Some(id) = self.volumes.paths.marks(name).replica() else { return self.remove_directory_volume(name, force, generation).await };
+    pub(super) async fn remove_volume(&self, name: &VolumeName, force: bool, condition: RemovalCondition) -> Result<(), EngineError> {
+        let Some(id) = self.volumes.paths.marks(name).replica() else { return self.remove_directory_volume(name, force, condition).await };
         // Taking the lock would end a stream.
         if let Some(holders) = self.volumes.table.get(name).map(|volume| volume.holders()).filter(|holders| !holders.is_empty()) {
             return Err(EngineError::VolumeInUse { volume: name.to_string(), users: self.names_of(holders) });
         }
         let opened = self.open_replica(id).await;
-        let removed = self.remove_directory_volume(name, force, generation).await;
+        let removed = self.remove_directory_volume(name, force, condition).await;
         // The volumes of a damaged image can be removed too.
         let Ok(contents) = opened else { return removed };
         if removed.is_err() {
@@ -156,12 +156,19 @@ impl Inner {
             on(contents, move |contents| step(&volumes, contents, &names))
         };
         run(Volumes::refuse_inner_mounts).await?;
-        let mut outcome = run(copy).await;
-        if outcome.is_ok() {
+        let outcome = async {
+            let (volumes, copied) = (self.volumes.clone(), names.clone());
+            let before = blocking(move || volumes.fingerprints(copied)).await?;
+            run(copy).await?;
             // No inventory sees a volume between its mark and its mount.
             let _changing = self.volumes.changing.lock().await;
-            outcome = run(commit).await.and(run(|volumes, contents, _| volumes.attach(contents)).await);
+            // A process of the host may have written to the originals.
+            let volumes = self.volumes.clone();
+            blocking(move || before.iter().try_for_each(|(name, expected)| fingerprint::check(name, &volumes.paths.data(name), *expected)))
+                .await?;
+            run(commit).await.and(run(|volumes, contents, _| volumes.attach(contents)).await)
         }
+        .await;
         if let Err(error) = run(|volumes, _, names| names.iter().try_for_each(|name| volumes.paths.abandon_filling(name))).await {
             tracing::warn!(error = %error.failure(), "the next start deletes a second copy of a volume's files");
         }
@@ -229,6 +236,10 @@ impl Volumes {
         found.map_or(Ok(()), |(name, point)| {
             Err(EngineError::replica(format!("volume `{name}` has a file system mounted inside it; unmount `{}`", point.display())))
         })
+    }
+
+    fn fingerprints(&self, names: BTreeSet<VolumeName>) -> Result<Vec<(VolumeName, u64)>, EngineError> {
+        names.into_iter().map(|name| fingerprint::take(&name, &self.paths.data(&name)).map(|taken| (name, taken))).collect()
     }
 
     fn copy_in(&self, contents: &Contents, names: &BTreeSet<VolumeName>) -> Result<(), EngineError> {

@@ -13,7 +13,10 @@ use crate::{
     event::VolumeEventKind,
     replica::Replicas,
     store::Change,
-    volume::{Driver, Filters, LOCAL, Volume, VolumeInfo, VolumePaths, VolumeRecord, VolumeRequest, VolumeTable, remove_files, size_of},
+    volume::{
+        Driver, Filters, LOCAL, Volume, VolumeInfo, VolumePaths, VolumeRecord, VolumeRequest, VolumeTable, fingerprint, remove_files,
+        size_of,
+    },
 };
 
 /// The volumes of an engine.
@@ -29,6 +32,15 @@ pub(super) struct Volumes {
 pub(super) struct Doomed {
     volume: Arc<Volume>,
     dir: PathBuf,
+}
+
+/// What a volume must still have to be removed. The default is no condition.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct RemovalCondition {
+    /// Its [`VolumeInfo::generation`], which containers change.
+    pub generation: Option<u64>,
+    /// Its [`Engine::volume_fingerprint`], which processes of the host change too.
+    pub fingerprint: Option<u64>,
 }
 
 /// What a pruning of volumes removed.
@@ -85,8 +97,30 @@ impl Engine {
     /// # Errors
     /// When there is none, a container has it among its mounts, running or not, or its generation is not the one given.
     pub async fn remove_volume(&self, name: &str, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
+        self.remove_volume_if(name, force, RemovalCondition { generation, fingerprint: None }).await
+    }
+
+    /// Removes a volume if `condition` holds.
+    ///
+    /// # Errors
+    /// As [`Engine::remove_volume`], and when the condition does not hold.
+    pub async fn remove_volume_if(&self, name: &str, force: bool, condition: RemovalCondition) -> Result<(), EngineError> {
         let (inner, name) = (self.inner.clone(), self.inner.volume(name)?.record.name.clone());
-        self.inner.unhurried(async move { inner.remove_volume(&name, force, generation).await }).await
+        self.inner.unhurried(async move { inner.remove_volume(&name, force, condition).await }).await
+    }
+
+    /// A number that changes with any file of a volume. It is valid for as long as this engine is open.
+    ///
+    /// # Errors
+    /// When there is no such volume, a file is open for writing, or the number is not the expected one.
+    pub async fn volume_fingerprint(&self, name: &str, expected: Option<u64>) -> Result<u64, EngineError> {
+        // A removal during the walk must not pass for a change of files that are still there.
+        let held = self.inner.hold_for_backup(name)?;
+        blocking(move || match expected {
+            Some(expected) => fingerprint::check(held.name(), &held.data(), expected).map(|()| expected),
+            None => fingerprint::take(held.name(), &held.data()),
+        })
+        .await
     }
 
     /// Removes the anonymous volumes that no container has, and with `all` those with a name, too; filters: `label`. Those of plugins
@@ -133,7 +167,7 @@ impl Engine {
             let data = self.inner.volumes.paths.data(&record.name);
             let bytes = blocking(move || Ok(size_of(&data))).await?;
             let (inner, name) = (self.inner.clone(), record.name.clone());
-            match self.inner.unhurried(async move { inner.remove_volume(&name, false, None).await }).await {
+            match self.inner.unhurried(async move { inner.remove_volume(&name, false, RemovalCondition::default()).await }).await {
                 Ok(()) => {
                     pruned.reclaimed_bytes += bytes;
                     pruned.removed.push(record.name.clone());
@@ -249,18 +283,28 @@ impl Inner {
     }
 
     /// Removes a volume's record and its directory, but no files in a replica.
-    pub(super) async fn remove_directory_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
+    pub(super) async fn remove_directory_volume(
+        &self,
+        name: &VolumeName,
+        force: bool,
+        condition: RemovalCondition,
+    ) -> Result<(), EngineError> {
         let reachable = match self.volumes.table.get(name).filter(|volume| volume.holders().is_empty()) {
             Some(volume) => Driver::wait_for(&volume.record.driver).await,
             None => Ok(()),
         };
         let changing = self.volumes.changing.lock().await;
-        let doomed = match self.doom_volume(name, None).await? {
+        let is_used_since = |volume: &Volume| condition.generation.is_some_and(|generation| generation != volume.generation());
+        // This spares the walk, and leaves a disk mounted.
+        if self.volumes.table.get(name).is_some_and(|volume| volume.holders().is_empty() && is_used_since(&volume)) {
+            return Err(EngineError::VolumeUsedSince(name.to_string()));
+        }
+        let doomed = match self.doom_volume(name, None, condition.fingerprint).await? {
             Ok(doomed) => doomed,
             Err(users) => return Err(EngineError::VolumeInUse { volume: name.to_string(), users }),
         };
         // Only now can nobody take it any more.
-        if generation.is_some_and(|generation| generation != doomed.volume.generation()) {
+        if is_used_since(&doomed.volume) {
             self.restore_volumes(vec![doomed]).await;
             return Err(EngineError::VolumeUsedSince(name.to_string()));
         }
@@ -284,14 +328,23 @@ impl Inner {
     }
 
     /// Takes a volume's name away, unless others than `but` have it: then says who.
-    async fn doom_volume(&self, name: &VolumeName, but: Option<ContainerId>) -> Result<Result<Doomed, Vec<String>>, EngineError> {
+    async fn doom_volume(
+        &self,
+        name: &VolumeName,
+        but: Option<ContainerId>,
+        fingerprint: Option<u64>,
+    ) -> Result<Result<Doomed, Vec<String>>, EngineError> {
         let volume = match self.volumes.table.take(name, but) {
             Ok(Some(volume)) => volume,
             Ok(None) => return Err(EngineError::UnknownVolume(name.to_string())),
             Err(holders) => return Ok(Err(self.names_of(holders))),
         };
         let (volumes, taken) = (self.volumes.clone(), name.clone());
-        let doomed = match self.with_reserve(move || volumes.paths.doom(&taken)).await {
+        let doom = move || match fingerprint {
+            Some(expected) => volumes.paths.doom_unchanged(&taken, expected),
+            None => volumes.paths.doom(&taken),
+        };
+        let doomed = match self.with_reserve(doom).await {
             Ok(dir) => Doomed { volume, dir },
             Err(error) => {
                 self.volumes.table.insert(volume);
@@ -315,7 +368,7 @@ impl Inner {
             if !self.volumes.table.get(&name).is_some_and(|volume| volume.record.anonymous) {
                 continue;
             }
-            match self.doom_volume(&name, Some(container)).await {
+            match self.doom_volume(&name, Some(container), None).await {
                 Ok(Ok(doomed)) => all.push(doomed),
                 Ok(Err(_)) => {}
                 Err(error) => tracing::warn!(volume = %name, error = %error.failure(), "could not remove an anonymous volume"),

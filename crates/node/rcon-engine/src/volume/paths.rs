@@ -22,7 +22,7 @@ use crate::{
     error::EngineError,
     overlay::unmount,
     remove_tree::remove_tree,
-    volume::{Marks, VolumeRecord},
+    volume::{Marks, VolumeRecord, fingerprint},
 };
 
 const NEW: &str = ".new-";
@@ -135,8 +135,23 @@ impl VolumePaths {
 
     /// Takes a volume's name from its directory; returns where it waits for its removal.
     pub(crate) fn doom(&self, name: &VolumeName) -> Result<PathBuf, EngineError> {
+        unmount(&self.data(name))?;
+        self.rename_for_removal(name)
+    }
+
+    /// The same unless its files have another fingerprint. They are checked after the rename, when only a process that is already inside
+    /// one of its directories can still open them.
+    pub(crate) fn doom_unchanged(&self, name: &VolumeName, expected: u64) -> Result<PathBuf, EngineError> {
+        let doomed = self.rename_for_removal(name)?;
+        let data = doomed.join("_data");
+        match fingerprint::check(name, &data, expected).and_then(|()| unmount(&data)) {
+            Ok(_) => Ok(doomed),
+            Err(error) => self.restore(name, &doomed).and(Err(error)),
+        }
+    }
+
+    fn rename_for_removal(&self, name: &VolumeName) -> Result<PathBuf, EngineError> {
         let dir = self.dir(name);
-        unmount(&dir.join("_data"))?;
         // What a failed creation has left would pass for the latest directory.
         self.discard(name)?;
         loop {

@@ -5,7 +5,7 @@
 
 mod originals;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use rcon_proto::{
     v1::{self, VolumeMovePhase},
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use self::originals::Originals;
-use super::{ClusterVolumes, POLL, RELEASE, changed, check_destination, removal};
+use super::{ClusterVolumes, POLL, RELEASE, changed, check_destination, fingerprint::Fingerprint, removal};
 use crate::cluster::members::Member;
 
 /// How long managers may be unavailable during a move. An election takes a few seconds.
@@ -36,19 +36,21 @@ pub(super) async fn run(
         attempt.refuse_other_users().await?;
         kept = attempt.refuse_taken_names().await?;
     }
-    let (mut plan, mut guard) = begin(cluster, asked, members).await?;
+    let (plan, mut guard) = begin(cluster, asked, members).await?;
     if let Some(attempt) = &mut guard.0 {
         attempt.kept = kept;
     }
-    let is_repeated = guard.0.is_none();
-    match guard.0.clone() {
-        Some(attempt) => plan = attempt.copy_and_commit(asked, guard).await?,
-        None if plan.phase() == VolumeMovePhase::Committed => {}
+    let (plan, fingerprints) = match guard.0.clone() {
+        Some(attempt) => attempt.copy_and_commit(asked, guard).await.map(|done| (done.plan, Some(done.fingerprints)))?,
+        None if plan.phase() == VolumeMovePhase::Committed => (plan, None),
         None => return Err(superseded()),
-    }
+    };
     let (to, mut warnings) = (member(members, &plan.to_node_id)?, plan.warnings.clone());
     let originals = Originals { cluster, asked, plan: &plan, members };
-    warnings.extend(if is_repeated { originals.remove_if_redundant().await? } else { originals.remove().await? });
+    warnings.extend(match &fingerprints {
+        Some(fingerprints) => originals.remove(fingerprints).await?,
+        None => originals.remove_if_redundant().await?,
+    });
     let moved =
         cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
     Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
@@ -79,6 +81,8 @@ struct Move {
     to: Member,
     /// The volumes that the destination had before. A disk may be mounted at one, so they are emptied instead of removed.
     kept: Vec<String>,
+    /// The fingerprints of the originals that have been copied, by name.
+    fingerprints: BTreeMap<String, Fingerprint>,
 }
 
 /// Cancels an attempt when it is dropped with one.
@@ -95,11 +99,11 @@ impl Drop for CancelOnDrop {
 impl Move {
     fn new(cluster: &ClusterVolumes, plan: v1::VolumeMove, members: &[Member]) -> Result<Self, Failure> {
         let (from, to) = (member(members, &plan.from_node_id)?.clone(), member(members, &plan.to_node_id)?.clone());
-        Ok(Self { cluster: cluster.clone(), plan, from, to, kept: Vec::new() })
+        Ok(Self { cluster: cluster.clone(), plan, from, to, kept: Vec::new(), fingerprints: BTreeMap::new() })
     }
 
-    /// Returns the plan with what was copied.
-    async fn copy_and_commit(mut self, asked: &v1::MoveVolumeRequest, mut guard: CancelOnDrop) -> Result<v1::VolumeMove, Failure> {
+    /// Returns the attempt, whose plan and fingerprints then say what was copied.
+    async fn copy_and_commit(mut self, asked: &v1::MoveVolumeRequest, mut guard: CancelOnDrop) -> Result<Self, Failure> {
         info!(volume = asked.volume, from = %self.from.id, to = %self.to.id, "moving a volume with its slots");
         if let Err(failure) = self.copy_all(asked).await {
             let cancelled = self.cancel().await;
@@ -113,7 +117,7 @@ impl Move {
         guard.0 = None;
         let asked = asked.clone();
         let committed =
-            rcon_spawn::task(async move { self.commit(&asked).await.map(|()| self.plan).map_err(|failure| interrupted(&asked, failure)) });
+            rcon_spawn::task(async move { self.commit(&asked).await.map(|()| self).map_err(|failure| interrupted(&asked, failure)) });
         committed.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?
     }
 
@@ -133,7 +137,8 @@ impl Move {
                 return Err(self.in_use(&original.name, &original.users));
             }
             self.remove_attempts(&planned.name, &planned.abandoned_move_ids).await?;
-            let copy = self.cluster.copy(&original, &self.from, &self.to, self.plan.id).await?;
+            let (copy, fingerprint) = self.cluster.copy(&original, &self.from, &self.to, self.plan.id).await?;
+            self.fingerprints.insert(original.name, fingerprint);
             // It has filled the volume of an earlier attempt, which that may still remove.
             if planned.abandoned_move_ids.contains(&copy.created_ms) {
                 return Err(changed(&copy.name));
@@ -148,6 +153,9 @@ impl Move {
             if self.cluster.volume_on(&self.from, &planned.name).await?.map(|original| original.generation) != planned.generation {
                 return Err(changed(&planned.name));
             }
+        }
+        for (name, fingerprint) in &self.fingerprints {
+            self.cluster.check_original(&self.from, name, *fingerprint).await?;
         }
         for copy in &copies {
             self.cluster.refuse_changed(&self.to, copy).await?;

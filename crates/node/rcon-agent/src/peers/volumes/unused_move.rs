@@ -8,7 +8,12 @@ use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 
-use super::{ClusterVolumes, comparison::Comparison, has_its_files, named, removal};
+use super::{
+    ClusterVolumes,
+    comparison::Comparison,
+    fingerprint::{Fingerprint, unchecked_warning},
+    has_its_files, named, removal,
+};
 use crate::cluster::members::{Member, find};
 
 impl ClusterVolumes {
@@ -25,29 +30,42 @@ impl ClusterVolumes {
             None => self.holder(members.clone(), &asked.volume, to).await?,
         };
         check(&volume, to)?;
-        let existing = self.volume_on(to, &volume.name).await?.filter(|there| has_its_files(there) && there.is_empty != Some(true));
+        let existing = self.volume_on(to, &volume.name).await?;
+        // A disk may be mounted at a volume that the destination had before, so that is emptied instead of removed.
+        let files_only = existing.as_ref().is_some_and(|there| there.is_empty.is_some());
+        let existing = existing.filter(|there| has_its_files(there) && there.is_empty != Some(true));
         let now_ms = UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(0));
         let stays = format!("volume `{}` stays on node `{}`", volume.name, from.hostname);
-        let (moved, is_new) = match (self.copy(&volume, &from, to, now_ms).await, existing) {
+        let (mut moved, fingerprint, checked, is_new) = match (self.copy(&volume, &from, to, now_ms).await, existing) {
             (Err(taken), Some(copy)) if taken.kind == FailureKind::AlreadyExists => {
+                let fingerprint = self.fingerprint(&from, &volume.name).await?;
                 let Comparison::Equal(warnings) = self.compare(&volume.name, &from, to).await? else { return Err(taken) };
-                self.refuse_changed(to, &copy).await?;
-                (v1::VolumeView { warnings, ..copy }, false)
+                (v1::VolumeView { warnings, ..copy }, fingerprint, Ok(()), false)
             }
             (Err(failure), _) if matches!(failure.kind, FailureKind::AlreadyExists | FailureKind::NotFound) => return Err(failure),
             (Err(failure), _) => return Err(failure.during(stays)),
-            (Ok(copy), _) => (copy, true),
+            (Ok((copy, Fingerprint::Files(fingerprint))), _) => (copy, Some(fingerprint), Ok(()), true),
+            (Ok((copy, of_archive)), _) => (copy, None, self.check_original(&from, &volume.name, of_archive).await, true),
         };
         let (mut source, mut target) = (self.client(&from)?, self.client(to)?);
-        let Err(failure) = source.remove(removal(&volume)).await.map_err(status_to_failure) else {
+        let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
+        let removed = match checked {
+            Ok(()) => {
+                self.refuse_changed(to, &moved).await.map_err(|failure| failure.during(&during))?;
+                source.remove(v1::RemoveVolumeRequest { fingerprint, ..removal(&volume) }).await.map(drop).map_err(status_to_failure)
+            }
+            refused => refused,
+        };
+        let Err(failure) = removed else {
             self.move_slots(&volume.name, &from, to).await?;
+            moved.warnings.extend(fingerprint.is_none().then(|| unchecked_warning(&volume.name, &from)));
             return Ok(v1::VolumeView { node: to.hostname.clone(), ..moved });
         };
         // Only a refusal proves that the original is still there.
-        if is_new && failure.kind == FailureKind::FailedPrecondition && target.remove(removal(&moved)).await.is_ok() {
+        let undo = v1::RemoveVolumeRequest { files_only, ..removal(&moved) };
+        if is_new && failure.kind == FailureKind::FailedPrecondition && target.remove(undo).await.is_ok() {
             return Err(failure.during(stays));
         }
-        let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
         Err(failure.during(during).hint("run the same command again"))
     }
 

@@ -1,5 +1,7 @@
 //! The last step of a move: removes the volumes on its source, unless they may have files that the copies lack.
 
+use std::collections::BTreeMap;
+
 use rcon_proto::{
     v1,
     volumes::{MAY_BE_EMPTY_LABEL, OBSOLETE, kept_original_hint},
@@ -10,7 +12,11 @@ use rcon_types::{Failure, FailureKind};
 use super::{interrupted, member, patiently, superseded};
 use crate::{
     cluster::members::Member,
-    peers::volumes::{ClusterVolumes, comparison::Comparison},
+    peers::volumes::{
+        ClusterVolumes,
+        comparison::Comparison,
+        fingerprint::{Fingerprint, unchecked_warning},
+    },
 };
 
 /// The originals of a committed move. Both ways to remove them return the warnings for the user.
@@ -21,8 +27,10 @@ pub(super) struct Originals<'a> {
     pub members: &'a [Member],
 }
 
-/// What a repeated move has found out about one original.
+/// What a move has found out about one original.
 enum Check {
+    /// Its node does not list it. Another command may be removing it, and may yet give it back.
+    Gone,
     Empty,
     /// With what its copy lacks, such as sockets.
     Equal(Vec<String>),
@@ -30,70 +38,115 @@ enum Check {
     Keep(String),
 }
 
+/// What has become of the originals so far.
+#[derive(Default)]
+struct Outcome {
+    warnings: Vec<String>,
+    /// The first original that may have files that its copy lacks. Equal ones are kept beside it, since their slots need all to return.
+    first_kept: Option<String>,
+    /// One that may have had files is gone, so the slots cannot return to the others.
+    has_removed: bool,
+}
+
+impl Outcome {
+    fn keep_companion(&self) -> Option<Check> {
+        self.first_kept.as_ref().map(|name| Check::Keep(format!("it is used together with `{name}`")))
+    }
+}
+
 impl Originals<'_> {
     /// For the command that has just made the copies.
-    pub async fn remove(&self) -> Result<Vec<String>, Failure> {
-        let mut warnings = Vec::new();
+    pub async fn remove(&self, fingerprints: &BTreeMap<String, Fingerprint>) -> Result<Vec<String>, Failure> {
+        let mut outcome = Outcome::default();
         for volume in self.volumes() {
             self.copy_of(volume).await?;
-            warnings.extend(self.remove_one(volume).await?);
+            let fingerprint = fingerprints.get(&volume.name).and_then(|fingerprint| fingerprint.of_files());
+            self.act_on(volume, outcome.keep_companion().unwrap_or(Check::Equal(Vec::new())), fingerprint, &mut outcome).await?;
         }
-        Ok(warnings)
+        Ok(outcome.warnings)
     }
 
     /// For a repeated command. The copies may have changed since the commit, and a difference may be a write or a loss.
-    /// Equal originals are kept beside one that differs, since their slots need all of them to return.
     pub async fn remove_if_redundant(&self) -> Result<Vec<String>, Failure> {
-        let (mut checks, mut warnings) = (Vec::new(), Vec::new());
+        let (mut checks, mut outcome) = (Vec::new(), Outcome::default());
         for volume in self.volumes() {
             match self.check(volume).await? {
-                Check::Empty => warnings.extend(self.remove_one(volume).await?),
-                check => checks.push((volume, check)),
+                (check @ (Check::Gone | Check::Empty), fingerprint) => self.act_on(volume, check, fingerprint, &mut outcome).await?,
+                (check, fingerprint) => checks.push((volume, check, fingerprint)),
             }
         }
         // The comparisons can take minutes, in which a copy may have been removed or given up.
-        for (volume, check) in &mut checks {
+        for (volume, check, _) in &mut checks {
             if let Some(now) = self.check_without_reading(volume).await? {
                 *check = now;
             }
+            if matches!(check, Check::Keep(_)) {
+                outcome.first_kept.get_or_insert_with(|| volume.name.clone());
+            }
         }
-        let mut first_kept = checks.iter().find(|(_, check)| matches!(check, Check::Keep(_))).map(|(volume, _)| volume.name.clone());
-        for (volume, check) in checks {
-            let check = match (check, &first_kept) {
-                (Check::Equal(_), Some(name)) => Check::Keep(format!("it is used together with `{name}`")),
+        for (volume, check, fingerprint) in checks {
+            let check = match (check, outcome.keep_companion()) {
+                (Check::Equal(_), Some(keep)) => keep,
                 // Removing the previous original may have taken long, too.
                 (equal @ Check::Equal(_), None) => self.check_without_reading(volume).await?.unwrap_or(equal),
                 (check, _) => check,
             };
-            if matches!(check, Check::Keep(_)) {
-                first_kept.get_or_insert_with(|| volume.name.clone());
-            }
-            warnings.extend(self.act_on(volume, check).await?);
+            self.act_on(volume, check, fingerprint, &mut outcome).await?;
         }
-        Ok(warnings)
+        Ok(outcome.warnings)
     }
 
-    async fn act_on(&self, volume: &v1::MovedVolume, check: Check) -> Result<Vec<String>, Failure> {
+    /// Removes or keeps one original. Its node refuses the removal if anything may have written to it since the fingerprint was taken.
+    async fn act_on(&self, volume: &v1::MovedVolume, check: Check, fingerprint: Option<u64>, outcome: &mut Outcome) -> Result<(), Failure> {
         let (name, (from, to)) = (&volume.name, self.nodes()?);
-        let left_out = match check {
-            Check::Empty => Vec::new(),
-            Check::Equal(left_out) => left_out,
-            Check::Keep(why) => return Ok(vec![old_copy_stays(name, from, &why, &kept_original_hint(name, &from.hostname, &to.hostname))]),
+        let removed = match check {
+            Check::Gone => Ok(()),
+            Check::Keep(why) => Err(Failure::new(FailureKind::FailedPrecondition, why)),
+            Check::Empty => self.remove_one(volume, from, fingerprint).await,
+            Check::Equal(left_out) => {
+                outcome.warnings.extend(left_out.iter().map(|warning| format!("volume `{name}`: {warning}")));
+                let removed = self.remove_one(volume, from, fingerprint).await;
+                outcome.has_removed |= removed.is_ok();
+                outcome.warnings.extend((removed.is_ok() && fingerprint.is_none()).then(|| unchecked_warning(name, from)));
+                removed
+            }
         };
-        let not_removed = self.remove_one(volume).await?;
-        Ok(left_out.iter().map(|warning| format!("volume `{name}`: {warning}")).chain(not_removed).collect())
+        let Err(failure) = removed else { return Ok(()) };
+        let remove = format!("`rconctl volume rm --node {} {name}` removes it", from.hostname);
+        let may_differ = failure.kind == FailureKind::FailedPrecondition;
+        let hint = match (may_differ, outcome.has_removed) {
+            (true, false) => kept_original_hint(name, &from.hostname, &to.hostname),
+            (true, true) => format!("`rconctl volume export --node {} -o {name}.tar {name}` saves it, and {remove}", from.hostname),
+            (false, _) => remove,
+        };
+        if may_differ {
+            outcome.first_kept.get_or_insert_with(|| name.clone());
+        }
+        outcome.warnings.push(format!("the old copy of volume `{name}` stays on node {} ({}); {hint}", from.hostname, failure.message));
+        Ok(())
     }
 
-    async fn check(&self, volume: &v1::MovedVolume) -> Result<Check, Failure> {
-        if let Some(check) = self.check_without_reading(volume).await? {
-            return Ok(check);
+    /// Also returns the fingerprint that was taken before the comparison.
+    async fn check(&self, volume: &v1::MovedVolume) -> Result<(Check, Option<u64>), Failure> {
+        if let Some(check @ (Check::Gone | Check::Keep(_))) = self.check_without_reading(volume).await? {
+            return Ok((check, None));
         }
         let (from, to) = self.nodes()?;
-        Ok(match self.cluster.compare(&volume.name, from, to).await {
+        let fingerprint = match self.cluster.fingerprint(from, &volume.name).await {
+            Ok(fingerprint) => fingerprint,
+            Err(failure) if failure.kind == FailureKind::NotFound => return Ok((Check::Gone, None)),
+            Err(failure) => return Ok((Check::Keep(failure.message), None)),
+        };
+        // It may have been empty only until just before the fingerprint.
+        if let Some(check) = self.check_without_reading(volume).await? {
+            return Ok((check, fingerprint));
+        }
+        let check = match self.cluster.compare(&volume.name, from, to).await {
             Ok(Comparison::Equal(left_out)) => Check::Equal(left_out),
             Ok(Comparison::Different) => Check::Keep("its files or their metadata differ from the new copy".to_owned()),
             Err(failure) => Check::Keep(format!("it could not be compared with the new copy: {}", failure.message)),
-        })
+        };
+        Ok((check, fingerprint))
     }
 
     /// `None` if only a comparison can decide. Fails if the copy has lost its files or its slots.
@@ -101,7 +154,7 @@ impl Originals<'_> {
         let (copy, (from, to)) = (self.copy_of(volume).await?, self.nodes()?);
         let original = match self.cluster.volume_on(from, &volume.name).await {
             Ok(Some(original)) => original,
-            Ok(None) => return Ok(Some(Check::Empty)),
+            Ok(None) => return Ok(Some(Check::Gone)),
             Err(failure) => return Ok(Some(Check::Keep(failure.message))),
         };
         let may_be_empty = copy.labels.get(MAY_BE_EMPTY_LABEL).is_some_and(|value| value == "true");
@@ -130,13 +183,10 @@ impl Originals<'_> {
         found.filter(|copy| copy.created_ms == volume.created_ms).ok_or_else(|| original_is_kept(&volume.name, from, to, "gone"))
     }
 
-    /// Returns a warning if it stays, as it does if anything may have written to it since it was copied.
-    async fn remove_one(&self, volume: &v1::MovedVolume) -> Result<Option<String>, Failure> {
-        let (name, (from, _)) = (&volume.name, self.nodes()?);
-        let request = v1::RemoveVolumeRequest { volume: name.clone(), force: true, generation: volume.generation, ..Default::default() };
-        let removed = async { self.cluster.client(from)?.remove(request).await.map_err(status_to_failure) };
-        let hint = format!("`rconctl volume rm --node {} {name}` removes it", from.hostname);
-        Ok(removed.await.err().map(|failure| old_copy_stays(name, from, &failure.message, &hint)))
+    async fn remove_one(&self, volume: &v1::MovedVolume, from: &Member, fingerprint: Option<u64>) -> Result<(), Failure> {
+        let (volume, generation) = (volume.name.clone(), volume.generation);
+        let request = v1::RemoveVolumeRequest { volume, force: true, generation, fingerprint, ..Default::default() };
+        self.cluster.client(from)?.remove(request).await.map(drop).map_err(status_to_failure)
     }
 
     /// Those that were copied.
@@ -153,8 +203,4 @@ impl Originals<'_> {
 fn original_is_kept(name: &str, from: &Member, to: &Member, condition: &str) -> Failure {
     let message = format!("the copy of volume `{name}` on node `{}` is {condition}; the original is kept", to.hostname);
     Failure::new(FailureKind::FailedPrecondition, message).hint(kept_original_hint(name, &from.hostname, &to.hostname))
-}
-
-fn old_copy_stays(name: &str, from: &Member, why: &str, hint: &str) -> String {
-    format!("the old copy of volume `{name}` stays on node {} ({why}); {hint}", from.hostname)
 }

@@ -1,0 +1,91 @@
+//! `volume move` loses nothing that a process of the host does to files that have been read.
+
+use std::fs::File;
+
+use rcon_tests::Cluster;
+
+use super::{
+    archives::shell,
+    changes_during_moves::{change_during, cluster_with_two_originals},
+    cluster, create_on_h2, wait_for_db, wait_for_volumes,
+};
+
+const DATA: &str = "cd $(rconctl volume inspect -f {{.Mountpoint}} data)";
+const MOVE: &str = "rconctl volume move data h1";
+
+/// Changes a file on h2 that has been copied, while a later one is on its way. That must fail the move.
+fn assert_change_fails_the_move(cluster: &Cluster, change: &str) {
+    shell(cluster, "h2", &format!("{DATA}; echo old >orders; head -c 32000000 /dev/urandom >rows"));
+    let said = change_during(cluster, &format!("! {MOVE}"), "h2", &format!("{DATA}; {change}"));
+    assert!(said.contains("stays on node `h2`") && said.contains("the latest change was to `orders`"), "{said}");
+}
+
+fn assert_move_brings_the_change(cluster: &Cluster) {
+    let describe = format!("{DATA}; stat -c '%a %u %y' orders; cat orders");
+    let original = shell(cluster, "h2", &describe);
+    assert!(!shell(cluster, "h1", MOVE).contains("warning"));
+    assert_eq!(shell(cluster, "h1", &describe), original);
+    assert_eq!(shell(cluster, "h2", "rconctl volume ls -q"), "");
+}
+
+#[test]
+fn a_move_is_cancelled_if_a_file_that_has_been_copied_is_overwritten() {
+    let Some(cluster) = cluster(2) else { return };
+    create_on_h2(&cluster, "");
+    assert_change_fails_the_move(&cluster, "modified=$(stat -c %y orders); echo new >orders; touch -d \"$modified\" orders");
+    wait_for_db(cluster.rconctl("h1"), "h2", 2);
+    wait_for_volumes(cluster.rconctl("h1"), &["data h2 db.1"]);
+    assert_move_brings_the_change(&cluster);
+}
+
+#[test]
+fn a_move_without_slots_is_cancelled_if_a_file_that_has_been_copied_gets_another_mode() {
+    let Some(cluster) = cluster(2) else { return };
+    shell(&cluster, "h2", "rconctl volume create data");
+    assert_change_fails_the_move(&cluster, "chmod 600 orders");
+    assert_eq!(shell(&cluster, "h1", "rconctl volume ls -q"), "");
+    assert_move_brings_the_change(&cluster);
+}
+
+#[test]
+fn a_cancelled_move_without_slots_keeps_the_empty_volume_and_the_disk_of_its_destination() {
+    let Some(cluster) = cluster(2) else { return };
+    shell(&cluster, "h2", "rconctl volume create data");
+    shell(&cluster, "h1", "mkdir disk; mount --bind disk $(rconctl volume inspect -f {{.Mountpoint}} $(rconctl volume create data))");
+    assert_change_fails_the_move(&cluster, "chown 7 orders");
+    assert_eq!(shell(&cluster, "h1", "ls -A disk"), "");
+    assert_move_brings_the_change(&cluster);
+    assert_eq!(shell(&cluster, "h1", "ls -A disk"), "orders\nrows");
+}
+
+#[test]
+fn a_move_is_cancelled_while_a_process_of_the_host_has_a_file_open_for_writing() {
+    let Some(cluster) = cluster(2) else { return };
+    create_on_h2(&cluster, "");
+    let path = shell(&cluster, "h2", &format!("{DATA}; echo old >orders; realpath orders"));
+    let writer = File::options().append(true).open(&path).unwrap();
+    let said = shell(&cluster, "h1", &format!("! {MOVE}"));
+    assert!(said.contains("stays on node `h2`") && said.contains("has `orders` open for writing"), "{said}");
+    wait_for_db(cluster.rconctl("h1"), "h2", 2);
+    drop(writer);
+    let _reader = File::open(&path).unwrap();
+    assert_move_brings_the_change(&cluster);
+}
+
+#[test]
+fn a_repeated_move_keeps_an_original_that_the_host_writes_to_after_its_comparison() {
+    let Some(cluster) = cluster_with_two_originals() else { return };
+    let segment = "$(rconctl volume inspect -f {{.Mountpoint}} wal)/segment";
+    let said = change_during(&cluster, "rconctl volume move wal h1", "h2", &format!("echo new >{segment}"));
+    assert!(said.contains("the latest change was to `segment`") && said.contains("rconctl volume adopt --from h1 wal h2"), "{said}");
+    assert_eq!(shell(&cluster, "h2", &format!("rconctl volume ls -q; cat {segment}")), "data\nwal\nnew");
+}
+
+#[test]
+fn an_original_that_stays_without_its_companion_can_be_saved_by_the_command_that_the_move_names() {
+    let Some(cluster) = cluster_with_two_originals() else { return };
+    let said = change_during(&cluster, "rconctl volume move wal h1", "h2", &format!("{DATA}; chmod 600 rows"));
+    assert!(said.contains("the latest change was to `rows`") && !said.contains("adopt"), "{said}");
+    let export = said.split('`').find(|text| text.starts_with("rconctl volume export")).expect(&said);
+    assert!(shell(&cluster, "h1", &format!("{export}; tar -tvf data.tar ./rows")).contains("-rw-------"));
+}
