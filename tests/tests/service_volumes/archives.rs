@@ -87,7 +87,9 @@ fn neither_an_unfinished_nor_an_empty_import_passes_for_data() {
 fn a_clone_keeps_the_attributes_of_special_files_and_names_what_it_drops() {
     let Some(cluster) = cluster(1) else { return };
     let h1 = |script: &str| shell(&cluster, "h1", script);
-    let inside = |volume: &str, script: &str| h1(&format!("cd $(rconctl volume inspect -f {{{{.Mountpoint}}}} {volume}); {script}"));
+    let inside = |volume: &str, script: &str| {
+        h1(&format!("point=$(rconctl volume inspect -f {{{{.Mountpoint}}}} {volume}); cd ${{point:?}}; {script}"))
+    };
     h1("rconctl volume create data; rconctl volume create -o type=ramfs -o device=ramfs plain");
     inside("data", "touch file; mkdir dir; chattr +d file; chattr +A dir; ln -s file link; mkfifo fifo; mknod -m 666 null c 1 3");
     inside("data", "setfattr -h -n trusted.note -v kept link null; setfacl -m u:4321:rw fifo; setfattr -n user.note -v kept file");

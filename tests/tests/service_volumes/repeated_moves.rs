@@ -82,7 +82,7 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_a_task_has_overwritten() {
 fn a_repeated_move_keeps_the_original_of_a_copy_that_has_only_a_hidden_file_left() {
     let Some(cluster) = cluster(2) else { return };
     move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", "cd $(rconctl volume inspect --node h1 -f {{.Mountpoint}} data); touch .keep; rm starts");
+    shell(&cluster, "h1", "point=$(rconctl volume inspect --node h1 -f {{.Mountpoint}} data); cd ${point:?}; touch .keep; rm starts");
     assert_original_stays(&cluster);
 }
 

@@ -134,7 +134,7 @@ fn a_move_from_an_older_node_is_cancelled_if_its_host_changes_a_file_during_the_
     let cluster = Cluster::one_manager_with(vec![HostOptions::default(), older.host()]);
     let h1 = cluster.rconctl("h1");
     let in_volume = |host: &str, line: &str| {
-        let line = format!("set -e; cd $(rconctl volume inspect -f {{{{.Mountpoint}}}} data); {line}");
+        let line = format!("set -e; directory=$(rconctl volume inspect -f {{{{.Mountpoint}}}} data); cd ${{directory:?}}; {line}");
         cluster.lab.run(host, &["sh", "-c", &line]).unwrap().success().unwrap()
     };
     cluster.rconctl("h2").line("volume create data").unwrap();
@@ -147,7 +147,7 @@ fn a_move_from_an_older_node_is_cancelled_if_its_host_changes_a_file_during_the_
             ensure!(sent.trim().parse::<u64>()? > 500_000, "{sent} bytes");
             Ok(())
         });
-        in_volume("h2", "echo new >orders; tc qdisc del dev eth0 root");
+        in_volume("h2", "modified=$(stat -c %y orders); echo new >orders; touch -d \"$modified\" orders; tc qdisc del dev eth0 root");
         moving.join().unwrap().unwrap_err().to_string()
     });
     assert!(refusal.contains("stays on node `h2`") && refusal.contains("has been written to"), "{refusal}");

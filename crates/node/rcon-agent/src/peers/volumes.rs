@@ -139,7 +139,8 @@ impl ClusterVolumes {
         };
         let warnings = left_out.iter().chain(&moved.warnings).map(|warning| format!("volume `{}`: {warning}", volume.name)).collect();
         let fingerprint = fingerprinter.finish().await?;
-        if has_its_files(&moved) { Ok((v1::VolumeView { warnings, ..moved }, fingerprint)) } else { Err(name_taken(volume, to)) }
+        let is_empty = self.volume_on(to, &moved.name).await?.and_then(|filled| filled.is_empty);
+        if has_its_files(&moved) { Ok((v1::VolumeView { warnings, is_empty, ..moved }, fingerprint)) } else { Err(name_taken(volume, to)) }
     }
 
     /// Fails if a copy has been removed, emptied or opened for writing since it was listed.

@@ -10,7 +10,7 @@ mod below;
 pub(crate) mod entry;
 pub(crate) mod error;
 mod extract;
-mod listing;
+mod hash;
 pub(crate) mod metadata;
 pub(crate) mod path;
 mod pax;
@@ -24,7 +24,7 @@ mod tree;
 pub use archive::is_archive;
 pub use entry::is_allowed_attribute;
 pub use error::UnpackError;
-pub use listing::hash_listing;
+pub use hash::hash_files;
 pub use purpose::Purpose;
 pub use role::unpack_main;
 

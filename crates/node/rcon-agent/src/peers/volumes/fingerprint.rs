@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use bytes::{Buf, Bytes};
-use rcon_image::unpack::{UnpackError, hash_listing};
+use rcon_image::unpack::{UnpackError, hash_files};
 use rcon_proto::v1;
 use rcon_rpc::{status::is_unknown_method, status_to_failure};
 use rcon_types::{Failure, FailureKind};
@@ -41,7 +41,7 @@ impl Fingerprinter {
             return Self::Files(fingerprint);
         }
         let (sender, pieces) = mpsc::channel(PIECES);
-        Self::Archive(sender, rcon_spawn::blocking(move || hash_listing(PieceReader { pieces, current: Bytes::new() })))
+        Self::Archive(sender, rcon_spawn::blocking(move || hash_files(PieceReader { pieces, current: Bytes::new() })))
     }
 
     pub(super) async fn add(&self, piece: &Bytes) {
@@ -116,5 +116,8 @@ pub(super) fn written_to(name: &str, node: &Member, evidence: &str) -> Failure {
 
 /// For an original that was removed without a fingerprint.
 pub(super) fn unchecked_warning(name: &str, node: &Member) -> String {
-    format!("volume `{name}`: node {} runs an older release, so writes by its host during the last read may be lost", node.hostname)
+    format!(
+        "volume `{name}`: node {} runs an older release, so writes by its host during or after the last read may be lost",
+        node.hostname
+    )
 }

@@ -146,19 +146,26 @@ impl Move {
             let planned = &mut self.plan.volumes[position];
             (planned.generation, planned.created_ms) = (Some(original.generation), copy.created_ms);
             self.plan.warnings.extend_from_slice(&copy.warnings);
-            let is_empty = self.cluster.volume_on(&self.to, &copy.name).await?.and_then(|filled| filled.is_empty);
-            copies.push(v1::VolumeView { is_empty, ..copy });
+            copies.push(copy);
         }
+        // First for the better message, and again because reading the originals can take minutes.
+        self.refuse_used_originals().await?;
+        for (name, fingerprint) in &self.fingerprints {
+            self.cluster.check_original(&self.from, name, *fingerprint).await?;
+        }
+        self.refuse_used_originals().await?;
+        for copy in &copies {
+            self.cluster.refuse_changed(&self.to, copy).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a container has had an original since it was copied.
+    async fn refuse_used_originals(&self) -> Result<(), Failure> {
         for planned in &self.plan.volumes {
             if self.cluster.volume_on(&self.from, &planned.name).await?.map(|original| original.generation) != planned.generation {
                 return Err(changed(&planned.name));
             }
-        }
-        for (name, fingerprint) in &self.fingerprints {
-            self.cluster.check_original(&self.from, name, *fingerprint).await?;
-        }
-        for copy in &copies {
-            self.cluster.refuse_changed(&self.to, copy).await?;
         }
         Ok(())
     }

@@ -44,8 +44,6 @@ struct Outcome {
     warnings: Vec<String>,
     /// The first original that may have files that its copy lacks. Equal ones are kept beside it, since their slots need all to return.
     first_kept: Option<String>,
-    /// One that may have had files is gone, so the slots cannot return to the others.
-    has_removed: bool,
 }
 
 impl Outcome {
@@ -106,24 +104,38 @@ impl Originals<'_> {
             Check::Equal(left_out) => {
                 outcome.warnings.extend(left_out.iter().map(|warning| format!("volume `{name}`: {warning}")));
                 let removed = self.remove_one(volume, from, fingerprint).await;
-                outcome.has_removed |= removed.is_ok();
                 outcome.warnings.extend((removed.is_ok() && fingerprint.is_none()).then(|| unchecked_warning(name, from)));
                 removed
             }
         };
         let Err(failure) = removed else { return Ok(()) };
         let remove = format!("`rconctl volume rm --node {} {name}` removes it", from.hostname);
-        let may_differ = failure.kind == FailureKind::FailedPrecondition;
-        let hint = match (may_differ, outcome.has_removed) {
-            (true, false) => kept_original_hint(name, &from.hostname, &to.hostname),
-            (true, true) => format!("`rconctl volume export --node {} -o {name}.tar {name}` saves it, and {remove}", from.hostname),
-            (false, _) => remove,
-        };
-        if may_differ {
+        let hint = if failure.kind == FailureKind::FailedPrecondition {
             outcome.first_kept.get_or_insert_with(|| name.clone());
-        }
+            if self.can_slots_return(name, from, to).await {
+                kept_original_hint(name, &from.hostname, &to.hostname)
+            } else {
+                format!("`rconctl volume export --node {} -o {name}.tar {name}` saves it, and {remove}", from.hostname)
+            }
+        } else {
+            remove
+        };
         outcome.warnings.push(format!("the old copy of volume `{name}` stays on node {} ({}); {hint}", from.hostname, failure.message));
         Ok(())
+    }
+
+    /// False if the source is known to lack another volume of the move, and its copy is not empty.
+    async fn can_slots_return(&self, kept: &str, from: &Member, to: &Member) -> bool {
+        for v1::MovedVolume { name, .. } in self.volumes() {
+            if name == kept {
+                continue;
+            }
+            let Ok(original) = self.cluster.volume_on(from, name).await else { break };
+            if original.is_none() && !matches!(self.cluster.volume_on(to, name).await, Ok(Some(copy)) if copy.is_empty == Some(true)) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Also returns the fingerprint that was taken before the comparison.
