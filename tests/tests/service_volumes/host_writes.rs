@@ -88,6 +88,6 @@ fn an_original_that_stays_without_its_companion_can_be_saved_by_the_command_that
     assert!(said.contains("the latest change was to `rows`") && !said.contains("adopt"), "{said}");
     let export = said.split('`').find(|text| text.starts_with("rconctl volume export")).expect(&said);
     assert!(shell(&cluster, "h1", &format!("{export}; tar -tvf data.tar ./rows")).contains("-rw-------"));
-    let said = shell(&cluster, "h1", "rconctl volume move wal h1");
+    let said = shell(&cluster, "h1", "rconctl volume move data h1");
     assert!(said.contains(export) && !said.contains("adopt"), "{said}");
 }

@@ -124,12 +124,14 @@ impl Originals<'_> {
         Ok(())
     }
 
-    /// False if the source is known to lack another volume of the move, and its copy is not empty.
+    /// False if the source is known to lack another volume of the slots, and that is not empty.
     async fn can_slots_return(&self, kept: &str, from: &Member, to: &Member) -> bool {
-        for v1::MovedVolume { name, .. } in self.volumes() {
-            if name == kept {
-                continue;
-            }
+        // The plan omits slots that are scaled down, and in a repeated move the volumes whose originals are gone.
+        let mut companions = self.cluster.control.recorded_volumes("").await.unwrap_or_default();
+        companions.retain(|copy| copy.node_id == self.plan.to_node_id);
+        let slots = companions.iter().find(|copy| copy.name == kept).map(|copy| copy.slots.clone()).unwrap_or_default();
+        companions.retain(|copy| copy.name != kept && copy.slots.iter().any(|slot| slots.contains(slot)));
+        for v1::VolumeView { name, .. } in &companions {
             let Ok(original) = self.cluster.volume_on(from, name).await else { break };
             if original.is_none() && !matches!(self.cluster.volume_on(to, name).await, Ok(Some(copy)) if copy.is_empty == Some(true)) {
                 return false;
