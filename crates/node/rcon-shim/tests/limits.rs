@@ -82,13 +82,17 @@ fn every_runtime_sets_the_same_limits_and_mounts() {
         eprintln!("SKIPPED: runc is not installed");
         return;
     }
-    let cases: [(&str, Change); 6] = [
+    let cases: [(&str, Change); 7] = [
         ("default", |_| {}),
         ("memory and processes", |spec| {
             spec.resources.memory = Some(Ceiling::At(64 << 20));
             spec.resources.memory_reservation_bytes = Some(32 << 20);
             spec.resources.pids = Some(Ceiling::At(50));
             spec.resources.oom_kill_disable = true;
+        }),
+        ("memory without swap", |spec| {
+            spec.resources.memory = Some(Ceiling::At(64 << 20));
+            spec.resources.memory_and_swap = Some(Ceiling::At(64 << 20));
         }),
         ("processors", |spec| {
             spec.resources.nano_cpus = Some(500_000_000);
