@@ -42,6 +42,7 @@ async fn missing(api: &Api, wanted: v1::ImageReference, links: &[String], failur
     if api.operations.containers.resolve_image(&image).is_none() {
         no_such_image(&image)
     } else if api.operations.images.inspect(wanted).await.is_err() {
+        // This is the wording of older Engines, which Docker's Python client matches to decide on a pull.
         ApiError::not_found(format!("image with reference {image} was found but does not match the specified platform: wanted {platform}"))
     } else if failure.reason == Some(Reason::UnknownDriver) {
         failure.into()

@@ -8,7 +8,7 @@ use rcon_agent::operations::Upload;
 use rcon_compat::image::api as docker;
 use rcon_proto::v1;
 
-use super::{Call, find_for, parse_name};
+use super::{Call, find, lacks_platform, parse_name};
 use crate::http::{ApiError, ApiResult, byte_stream, error_message, json_lines, upload};
 
 /// The two blocks of zeros that end a tar archive.
@@ -83,7 +83,10 @@ pub(super) async fn save(call: &Call, names: Vec<String>) -> ApiResult {
     let platform = call.platform(48)?;
     for name in &names {
         for image in expand(call, name).await? {
-            find_for(&call.api, &image, &platform).await?;
+            find(&call.api, &image).await?;
+            if lacks_platform(&call.api, &image, &platform).await? {
+                return Err(ApiError::not_found(format!("no suitable export target found for platform {platform}")));
+            }
         }
     }
     let pieces = call.images().save(names);

@@ -102,13 +102,31 @@ pub(crate) async fn find(api: &Api, name: &str) -> ApiResult<v1::ImageDetail> {
     found.map_err(|failure| if failure.kind == FailureKind::NotFound { no_such_image(name) } else { failure.into() })
 }
 
-/// The same, and a 404 unless it is for the platform, if that is not empty.
+/// The same, and a 404 in Docker's words unless it is for the platform, if that is not empty.
 async fn find_for(api: &Api, name: &str, platform: &str) -> ApiResult<v1::ImageDetail> {
+    let is_lacking = lacks_platform(api, name, platform).await?;
     let detail = find(api, name).await?;
-    if !platform.is_empty() {
-        api.operations.images.inspect(v1::ImageReference { image: name.to_owned(), platform: platform.to_owned() }).await?;
+    if !is_lacking {
+        return Ok(detail);
     }
-    Ok(detail)
+    let v1::ImageView { os, architecture, variant, .. } = detail.image.unwrap_or_default();
+    let stored = format!("{os}/{architecture}/{variant}");
+    Err(ApiError::not_found(format!(
+        "image with reference {name} was found but its platform ({}) does not match the specified platform ({platform})",
+        stored.trim_end_matches('/')
+    )))
+}
+
+/// Whether a platform is given, and this host has no image of that name for it.
+async fn lacks_platform(api: &Api, name: &str, platform: &str) -> ApiResult<bool> {
+    if platform.is_empty() {
+        return Ok(false);
+    }
+    match api.operations.images.inspect(v1::ImageReference { image: name.to_owned(), platform: platform.to_owned() }).await {
+        Ok(_) => Ok(false),
+        Err(failure) if failure.kind == FailureKind::NotFound => Ok(true),
+        Err(failure) => Err(failure.into()),
+    }
 }
 
 /// The 404 with which clients decide on a pull, or a 400 if no image can have this name or id.
