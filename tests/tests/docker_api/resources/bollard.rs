@@ -13,10 +13,10 @@ use rcon_tests::{
 };
 use serde_json::Value;
 
-const VERSION: &str = "0.21.1";
+const VERSION: &str = "0.22.0";
 
 /// The tests that run by default, without those in [`SKIPPED`]. Those of plugins only learn that there are none.
-const EXPECTED: usize = 80;
+const EXPECTED: usize = 84;
 
 /// Tests that build an image, or need Docker Hub.
 const SKIPPED: [&str; 2] = ["integration_test_build_image", "integration_test_search_images"];
@@ -80,7 +80,9 @@ fn build(kept: &Path) -> Option<Vec<PathBuf>> {
     let messages = cargo(&source, &arguments).expect("bollard's tests do not compile");
     let messages = messages.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let mut programs: Vec<PathBuf> = messages.filter_map(|message| message["executable"].as_str().map(PathBuf::from)).collect();
-    programs.sort();
+    // Sort by file name, as cargo does. `container_test` must run before `service_test`: its test of prune expects no running
+    // container, and the tasks of services take 10 s to stop.
+    programs.sort_by(|a, b| a.file_name().cmp(&b.file_name()));
     Some(programs)
 }
 
