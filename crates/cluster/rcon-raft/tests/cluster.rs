@@ -220,19 +220,15 @@ async fn a_change_of_voters_that_broke_off_half_way_is_finished_by_asking_again(
     cluster.join().await;
     cluster.join().await;
     let first = cluster.hosts[0].consensus().clone();
+    eventually("the leader hears all managers", || first.membership().participants.iter().all(|p| p.reachable)).await;
     let all: BTreeSet<u64> = first.membership().participants.iter().map(|p| p.raft_id).collect();
-    // openraft commits the joint voters, and it is the caller who then asks for the new ones alone. This one goes in between.
-    let (changing, voters) = (first.clone(), all.clone());
-    let change = tokio::spawn(async move { changing.set_voters(voters).await });
-    while !first.membership().joint && !change.is_finished() {
-        tokio::task::yield_now().await;
-    }
-    change.abort();
-    if change.await.is_ok() {
-        eprintln!("SKIPPED: the change was quicker than this test: nothing is left to finish");
-    } else {
-        assert_eq!(first.membership().voters().len(), 3);
-    }
+    // openraft commits the joint voters, and it is the caller who then asks for the new ones alone. This caller is polled only once, so it
+    // never does. Unconstrained, because tokio's budget could end that poll before the first request is sent.
+    let mut change = tokio::task::unconstrained(first.set_voters(all.clone()));
+    assert!(futures::poll!(&mut change).is_pending());
+    eventually("the joint configuration", || first.membership().joint).await;
+    drop(change);
+    assert_eq!(first.membership().voters().len(), 3);
     let since = Instant::now();
     while let Err(error) = first.set_voters(all.clone()).await {
         // The first half may still be on its way to the others.
@@ -240,7 +236,6 @@ async fn a_change_of_voters_that_broke_off_half_way_is_finished_by_asking_again(
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(!first.membership().joint);
-    // The second half, too, if that was asked for before the caller went.
     first.propose(cluster.network("with-the-first")).await.unwrap();
     cluster.hosts[0].kill().await;
     cluster.hosts[1].consensus().propose(cluster.network("without-the-first")).await.unwrap();
