@@ -1,6 +1,6 @@
 //! Joining from hosts as they are: several addresses, 1:1 NAT, pasted tokens; and a node that is removed while it runs.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use rcon_lab::{HostOptions, Nat, Site};
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
@@ -83,6 +83,23 @@ fn a_plain_network_connects_a_public_host_with_one_behind_one_to_one_nat() {
         cluster.rconctl(host).line(&format!("run -d --name on-{host} --network plain {IMAGE} httpd -f -h /www")).unwrap();
     }
     eventually("a page crosses the router", || h1.line("exec on-h1 timeout 3 wget -qO- http://on-h2"));
+}
+
+#[test]
+fn status_reports_a_node_that_advertises_the_address_of_another() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(2);
+    cluster.init();
+    let (h1, h2) = (cluster.rconctl("h1"), cluster.rconctl("h2"));
+    let is_reported = || anyhow::Ok(h1.finish(&["status"])?.stdout.contains("error: Several nodes advertise 10.99.0.11:2377"));
+    h2.run(&["swarm", "join", "--token", &token(&cluster), "--advertise-addr", "10.99.0.11", "10.99.0.11"]).unwrap();
+    eventually("status reports the address", || is_reported()?.then_some(()).context("it does not"));
+
+    h2.line("swarm leave").unwrap();
+    h2.run(&["swarm", "join", "--token", &token(&cluster), "--advertise-addr", "10.99.0.12", "10.99.0.11"]).unwrap();
+    eventually("the problem is gone", || (!is_reported()?).then_some(()).context("it is not"));
 }
 
 #[test]

@@ -128,6 +128,9 @@ pub struct Node {
     /// `active`, `pause` or `drain`.
     pub availability: String,
     pub address: String,
+    /// The HOST:PORT that it advertises, unless it is behind NAT, where other sites may use the same.
+    #[serde(skip)]
+    pub routable_address: Option<String>,
     pub version: String,
     pub cpus: u64,
     pub memory_bytes: u64,
@@ -145,6 +148,8 @@ impl From<&v1::NodeView> for Node {
         let down = node.state() == v1::NodeState::Down;
         let description = node.description.unwrap_or_default();
         let resources = description.resources.unwrap_or_default();
+        // Older nodes do not describe themselves as behind NAT.
+        let is_behind_nat = description.behind_nat || !view.translated_address.is_empty();
         Self {
             id: id_text::<NodeKind>(&node.id),
             name: description.hostname,
@@ -158,6 +163,7 @@ impl From<&v1::NodeView> for Node {
             down,
             since_ms: node.state_changed_ms,
             availability: convert::availability(node.availability).to_string(),
+            routable_address: Some(description.control_address.clone()).filter(|address| !address.is_empty() && !is_behind_nat),
             address: if node.control_address_override.is_empty() { description.control_address } else { node.control_address_override },
             version: description.engine_version,
             cpus: resources.nano_cpus / 1_000_000_000,

@@ -1,5 +1,7 @@
 //! Problems of the quorum and of nodes.
 
+use std::collections::BTreeMap;
+
 use rcon_proto::{alerts::DISK_FULL_PERCENT, reachability::summarize};
 
 use super::{
@@ -41,6 +43,7 @@ pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
         let title = format!("The managers refused a session of node {}", node.name);
         problems.push(Problem::new(Kind::Node, Warning, title, &node.warning, "Run `rconctl doctor` on that host.").on(&[node]));
     }
+    problems.extend(duplicate_addresses(&ready));
     problems.extend(cluster.nodes.iter().filter(|node| node.disk_pressure_percent > 0).map(disk_pressure));
     for missing in summarize(&usage.missing_paths) {
         problems.push(Problem::new(Kind::Path, Error, "Some nodes cannot reach each other", missing.text, missing.hint));
@@ -79,6 +82,21 @@ pub fn down_nodes(down: &[&Node]) -> Option<Problem> {
     let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: `rconctl node rm {force}{reference}`.");
     let detail = "The managers get no heartbeat. Replicas move to other nodes, unless a volume or a constraint binds them.";
     Some(Problem { subject: format!("{DOWN}{}", down[0].id), ..Problem::new(Kind::Node, Error, title, detail, remedy).on(down) })
+}
+
+fn duplicate_addresses(ready: &[&Node]) -> Vec<Problem> {
+    let mut by_address: BTreeMap<&str, Vec<&Node>> = BTreeMap::new();
+    for (address, node) in ready.iter().filter_map(|node| Some((node.routable_address.as_deref()?, *node))) {
+        by_address.entry(address).or_default().push(node);
+    }
+    let remedy = "On the host whose address is wrong, run `rconctl swarm leave`, and join again with its own as `--advertise-addr`; demote a \
+                  manager first. The only manager needs `rconctl swarm backup`, `rconctl swarm leave --force`, and then \
+                  `rconctl swarm restore --advertise-addr ADDRESS FILE`.";
+    let problem = |(address, nodes): (&str, Vec<&Node>)| {
+        let detail = format!("Traffic for {} goes to the same host, so containers on the others may be unreachable.", names(&nodes));
+        Problem::new(Kind::Node, Error, format!("Several nodes advertise {address}"), detail, remedy).on(&nodes)
+    };
+    by_address.into_iter().filter(|(_, nodes)| nodes.len() > 1).map(problem).collect()
 }
 
 fn disk_pressure(node: &Node) -> Problem {

@@ -59,6 +59,24 @@ fn a_cluster_that_is_well_or_only_starting_tasks_has_no_problem() {
 }
 
 #[test]
+fn nodes_may_share_an_address_only_behind_nat_or_while_one_is_down() {
+    let mut cluster = healthy();
+    let worker = |name: &str, behind_nat, translated_address: &[u8], state: v1::NodeState| {
+        let (hostname, control_address) = (name.to_owned(), "10.0.0.2:2377".to_owned());
+        let description = Some(v1::NodeDescription { hostname, control_address, behind_nat, ..Default::default() });
+        let node = Some(v1::Node { description, state: state.into(), ..Default::default() });
+        Node::from(&v1::NodeView { node, translated_address: translated_address.to_vec().into(), ..Default::default() })
+    };
+    let ready = v1::NodeState::Ready;
+    cluster.nodes.extend([worker("h4", false, &[], ready), worker("h5", true, &[], ready), worker("old", false, &[203, 0, 113, 7], ready)]);
+    expect(&cluster, &Usage::default(), &[]);
+    cluster.nodes[4] = worker("h5", false, &[], v1::NodeState::Down);
+    expect(&cluster, &Usage::default(), &[("Node h5 is down", "node rm")]);
+    cluster.nodes[4] = worker("h5", false, &[], ready);
+    expect(&cluster, &Usage::default(), &[("Several nodes advertise 10.0.0.2:2377", "--advertise-addr")]);
+}
+
+#[test]
 fn a_missing_path_is_a_problem_with_its_remedy() {
     let missing_paths = vec![v1::MissingPath::on_plain_overlay("plain").between("h2", "h3")];
     expect(&healthy(), &Usage { missing_paths, ..Usage::default() }, &[("Some nodes cannot reach each other", "--opt encrypted")]);
