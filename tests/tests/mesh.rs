@@ -215,6 +215,33 @@ fn a_port_that_is_taken_on_one_node_is_reported_and_published_once_it_is_free() 
     assert!(!warnings().unwrap().contains("8080"));
 }
 
+#[test]
+fn a_wait_for_a_service_names_the_node_on_which_its_port_is_taken() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = cluster.rconctl("h1");
+    let other_server = inside(&host(&cluster, "h2"), || TcpListener::bind("0.0.0.0:8080")).unwrap();
+    let warnings = |line: &str| {
+        let finished = h1.finish(&Vec::from_iter(line.split(' '))).unwrap();
+        assert!(finished.status.success(), "{}", finished.stderr);
+        finished.stderr
+    };
+    let create = |name: &str, port: u16| {
+        let flags = "--no-resolve-image --init --constraint node.hostname==h2";
+        warnings(&format!("service create {flags} --name {name} -p {port}:80 {IMAGE} httpd -f"))
+    };
+    let taken = create("web", 8080);
+    assert!(taken.contains("node h2 does not publish port 8080/tcp") && taken.contains("hint: free the port"), "{taken}");
+    assert!(!taken.contains("node h1"), "{taken}");
+    assert!(!create("other", 80).contains("does not publish"));
+
+    drop(other_server);
+    eventually("h2 publishes the port", || {
+        let said = warnings("service scale web=1");
+        ensure!(!said.contains("does not publish"), "{said}");
+        Ok(())
+    });
+}
+
 /// Starts a container on h1 in `app`, and returns its namespace and the IPv4 and IPv6 address of port 80 at the VIP.
 fn start_client(cluster: &Cluster) -> (PathBuf, [String; 2]) {
     let h1 = cluster.rconctl("h1");

@@ -9,6 +9,7 @@ mod frame;
 mod last_lines;
 pub mod paths;
 mod poller;
+mod ports;
 mod screen;
 pub mod unfinished;
 mod urls;
@@ -92,7 +93,7 @@ impl WaitFlags {
         interruptible(&format!("Use `rconctl {command}` to check progress."), wait).await
     }
 
-    /// Prints the missing paths, the states that the progress has left open, and the addresses.
+    /// Prints the missing paths and ports, the states that the progress has left open, and the addresses.
     async fn list(&self, agent: &Agent, changed: &[v1::ServiceView], services: &[Watched], stack: Option<&str>) -> Result<(), Report> {
         let all = match stack {
             Some(name) => stack_wait::services(agent, name).await?,
@@ -103,6 +104,7 @@ impl WaitFlags {
         // Unchanged services count too, or a repeated deploy would look as if it had fixed a missing path.
         let running = all.iter().filter(|view| stack.is_some() || !changes_only_policy(view)).map(client::id);
         warnings(&Box::pin(paths::warnings(agent, running.filter(|id| !failed.contains(&id)).collect(), true)).await);
+        warnings(&Box::pin(ports::warnings(agent, &all)).await);
         let routes = urls::read(agent, &all, failed.is_empty(), self.quiet).await;
         let mut frames = vec![Frame::default(); services.len()];
         for ((service, view), frame) in services.iter().zip(changed).zip(&mut frames) {
