@@ -115,7 +115,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-ingress",
         ],
     ),
-    ("rcon-docker", &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-build", "rcon-rpc", "rcon-agent"]),
+    (
+        "rcon-docker",
+        &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-oci", "rcon-build", "rcon-rpc", "rcon-agent"],
+    ),
     ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-health", "rcon-rpc"]),
     ("rcond", &["*"]),
     (
@@ -128,6 +131,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-clock",
             "rcon-proto",
             "rcon-compat",
+            "rcon-oci",
             "rcon-build",
             "rcon-compose",
             "rcon-dashboard",

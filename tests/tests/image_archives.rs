@@ -104,6 +104,55 @@ fn platform_flags_refuse_an_image_for_another_machine() {
 }
 
 #[test]
+fn removing_a_64_bit_platform_spares_a_32_bit_image() {
+    let Some(cluster) = host() else { return };
+    let h1 = cluster.rconctl("h1");
+    let delete = |architecture: &str| {
+        let platform = format!(r#"platforms={{"os":"linux","architecture":"{architecture}"}}"#);
+        let curl = "curl -s --unix-socket /run/rcond/docker.sock -X DELETE -G http://localhost/v1.50/images/web";
+        on_host(&cluster, &format!("{curl} --data-urlencode '{platform}'"))
+    };
+    for (stored, wanted) in [("386", "amd64"), ("arm/v7", "arm64")] {
+        let import = || on_host(&cluster, &format!("tar -c -T /dev/null | rconctl import --platform linux/{stored} - web"));
+        import();
+        let error = h1.fail(&["rmi", "--platform", wanted, "web"]).unwrap();
+        assert!(error.contains(&format!("is not for {wanted} but for linux/{stored}")), "{error}");
+        let answer = delete(wanted);
+        assert!(
+            answer.contains(&format!("its platform (linux/{stored}) does not match the specified platform (linux/{wanted})")),
+            "{answer}"
+        );
+        h1.run(&["rmi", "--platform", &format!("{wanted},linux/{stored}"), "web"]).unwrap();
+        import();
+        assert!(delete(stored.trim_end_matches("/v7")).contains("Deleted"));
+    }
+}
+
+#[test]
+fn load_with_a_platform_takes_no_image_of_another() {
+    let Some(cluster) = host() else { return };
+    let h1 = cluster.rconctl("h1");
+    let import = |architecture: &str, name: &str| {
+        on_host(&cluster, &format!("tar -c -T /dev/null | rconctl import --platform linux/{architecture} - {name}"))
+    };
+    let architecture = || h1.line("image inspect --format {{.Architecture}} web").unwrap();
+    import("s390x", "web");
+    import("riscv64", "db");
+    // The second archive has no OCI index, like those of Docker before 25.
+    on_host(&cluster, "rconctl save -o oci.tar web db; cp oci.tar docker.tar; tar --delete -f docker.tar index.json");
+    for archive in ["oci.tar", "docker.tar"] {
+        import("ppc64le", "web");
+        let path = cluster.lab.directory().join(archive);
+        let error = h1.fail(&["load", "--platform", "linux/ppc64le", "-i", path.to_str().unwrap()]).unwrap();
+        assert!(error.contains("no image for linux/ppc64le, only for linux/riscv64, linux/s390x"), "{error}");
+        assert_eq!(on_host(&cluster, &format!("rconctl load --platform linux/riscv64 -i {archive}")), "Loaded image: db:latest");
+        assert_eq!(architecture(), "ppc64le");
+        on_host(&cluster, &format!("rconctl load -i {archive}"));
+        assert_eq!(architecture(), "s390x");
+    }
+}
+
+#[test]
 fn history_prints_exact_values_and_unsupported_flags_are_refused_by_name() {
     let Some(cluster) = host() else { return };
     cluster.import_image("h1");

@@ -231,6 +231,8 @@ fn a_plain_layer_is_pushed_compressed_once_and_the_image_stays_as_it_is_stored()
     scene.remove_images();
     let told = scene.run("pull --platform linux/s390x REGISTRY/plain").unwrap();
     assert!(told.contains("WARNING") && told.contains("(linux/s390x)"), "{told}");
+    let quiet = scene.run("pull --quiet --platform linux/s390x REGISTRY/plain 2>&1 >/dev/null").unwrap();
+    assert!(quiet.starts_with("WARNING") && quiet.lines().count() == 1, "{quiet}");
 }
 
 #[test]

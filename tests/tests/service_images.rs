@@ -78,6 +78,29 @@ fn an_imported_image_of_another_architecture_is_scheduled_on_no_node() {
 }
 
 #[test]
+fn a_deploy_warns_of_a_platform_that_the_image_lacks() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    let import = "tar -c -T /dev/null | rconctl image import --platform linux/arm/v7 - foreign";
+    cluster.lab.run("h1", &["sh", "-c", import]).unwrap().success().unwrap();
+    let deploy = |platform: &str| {
+        let file = cluster.lab.directory().join("compose.yaml");
+        fs::write(&file, format!("services: {{web: {{image: foreign, command: sleep 1000, platform: {platform}}}}}")).unwrap();
+        let finished = cluster.rconctl("h1").finish(&["stack", "deploy", "--detach", "-c", file.to_str().unwrap(), "stack"]).unwrap();
+        assert!(finished.status.success(), "{}", finished.stderr);
+        finished.stderr
+    };
+    let warnings = deploy("linux/amd64");
+    assert!(warnings.contains("stack_web has `platform: linux/amd64`, but its image is only for linux/arm/v7"), "{warnings}");
+    for platform in ["linux/arm/v7", "linux/aarch64"] {
+        let warnings = deploy(platform);
+        assert!(!warnings.contains("has `platform:"), "{warnings}");
+    }
+}
+
+#[test]
 fn an_unpinned_service_is_limited_to_the_platform_of_its_import_before_another_architecture_joins() {
     if !machine_can() {
         return;

@@ -81,6 +81,14 @@ pub enum ImageError {
         /// What there is.
         there: Vec<String>,
     },
+    /// All images of an archive are for other platforms than the requested one.
+    #[error("the archive has no image for {wanted}, only for {}", available.join(", "))]
+    ArchivePlatform {
+        /// The requested platform.
+        wanted: String,
+        /// The platforms of its images.
+        available: Vec<String>,
+    },
     /// An image has a placeholder for a layer, and no other image has the layer's archive.
     #[error("the image has a placeholder or wrong content for layer {0}, and no other image of this host has that layer")]
     Placeholder(Digest),
@@ -202,7 +210,7 @@ impl ImageError {
                 (FailureKind::FailedPrecondition, Some("run the release that wrote it; or move the file away, and tag the images again"))
             }
             Self::Layers { .. } => (FailureKind::InvalidArgument, None),
-            Self::Platform { .. } => {
+            Self::Platform { .. } | Self::ArchivePlatform { .. } => {
                 (FailureKind::NotFound, Some("choose another one with --platform, or build the image for this platform"))
             }
             Self::Placeholder(_) => (FailureKind::FailedPrecondition, Some("pull or load its base image, and try again")),

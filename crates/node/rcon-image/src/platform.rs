@@ -89,6 +89,11 @@ impl Platform {
         self.distance(wanted).is_some()
     }
 
+    /// Whether `wanted` names an image for `self`: it has the same architecture, and no variant or one that can run the image.
+    pub(crate) fn is_named_by(&self, wanted: &Self) -> bool {
+        (&self.os, &self.architecture) == (&wanted.os, &wanted.architecture) && (wanted.variant.is_empty() || self.fits(wanted))
+    }
+
     /// How far an image for `self` is from the best for `wanted`; none where it cannot run there.
     pub(crate) fn distance(&self, wanted: &Self) -> Option<u16> {
         if self.os != wanted.os {
@@ -204,6 +209,20 @@ mod tests {
         let chosen = |text: &str| platform(text).candidates(&index).first().map(|entry| entry.size());
         assert_eq!((chosen("amd64"), chosen("armhf"), chosen("arm/v5"), chosen("linux/arm/v5")), (Some(4), Some(3), None, Some(2)));
         assert_eq!((chosen("arm64"), chosen("riscv64")), (Some(3), None));
+    }
+
+    #[test]
+    fn a_platform_names_the_variants_of_its_own_architecture() {
+        for (image, wanted, expected) in [
+            ("linux/amd64/v3", "linux/amd64", true),
+            ("linux/amd64/v3", "linux/amd64/v2", false),
+            ("linux/arm/v6", "linux/arm/v7", true),
+            ("linux/arm/v7", "linux/arm64", false),
+            ("linux/386", "linux/amd64", false),
+            ("windows/amd64", "linux/amd64", false),
+        ] {
+            assert_eq!(platform(image).is_named_by(&platform(wanted)), expected, "{image} for {wanted}");
+        }
     }
 
     #[test]

@@ -56,6 +56,12 @@ impl PlatformName {
     }
 }
 
+/// Whether `platform` has this canonical architecture, or names none. `linux/amd64` does not have `386`, although it can run it.
+#[must_use]
+pub fn has_architecture(platform: &str, architecture: &str) -> bool {
+    PlatformName::parse(platform, architecture).is_some_and(|name| name.architecture == architecture)
+}
+
 impl fmt::Display for PlatformName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.os, self.architecture)?;

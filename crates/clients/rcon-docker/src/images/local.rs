@@ -12,10 +12,11 @@ use rcon_compat::{
     },
     prune,
 };
+use rcon_oci::platform::has_architecture;
 use rcon_proto::v1;
 use serde_json::json;
 
-use super::{Call, find, find_for, parse_name};
+use super::{Call, find, find_for, lacks_platform, parse_name, platform_mismatch};
 use crate::http::{ApiError, ApiResult, json};
 
 pub(super) async fn list(call: &Call) -> ApiResult {
@@ -74,7 +75,10 @@ pub(super) async fn remove(call: &Call, name: &str) -> ApiResult {
     let platforms: Vec<String> = call.query.all("platforms").filter(|_| call.version.at_least(50)).map(str::to_owned).collect();
     for platform in platforms {
         let platform = docker::platform_text(&platform)?;
-        find_for(&call.api, name, &platform).await?;
+        // A lookup also accepts a 32-bit image for a 64-bit platform, which a removal must not.
+        if !has_architecture(&platform, &image.architecture) || lacks_platform(&call.api, name, &platform).await? {
+            return Err(platform_mismatch(name, &image, &platform));
+        }
     }
     if name.contains('@') && !image.references.is_empty() {
         let name = parse_name(name)?.to_string();

@@ -106,15 +106,16 @@ pub(crate) async fn find(api: &Api, name: &str) -> ApiResult<v1::ImageDetail> {
 async fn find_for(api: &Api, name: &str, platform: &str) -> ApiResult<v1::ImageDetail> {
     let is_lacking = lacks_platform(api, name, platform).await?;
     let detail = find(api, name).await?;
-    if !is_lacking {
-        return Ok(detail);
-    }
-    let v1::ImageView { os, architecture, variant, .. } = detail.image.unwrap_or_default();
+    if is_lacking { Err(platform_mismatch(name, &detail.image.unwrap_or_default(), platform)) } else { Ok(detail) }
+}
+
+fn platform_mismatch(name: &str, image: &v1::ImageView, platform: &str) -> ApiError {
+    let v1::ImageView { os, architecture, variant, .. } = image;
     let stored = format!("{os}/{architecture}/{variant}");
-    Err(ApiError::not_found(format!(
+    ApiError::not_found(format!(
         "image with reference {name} was found but its platform ({}) does not match the specified platform ({platform})",
         stored.trim_end_matches('/')
-    )))
+    ))
 }
 
 /// Whether a platform is given, and this host has no image of that name for it.

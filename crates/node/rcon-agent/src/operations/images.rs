@@ -14,8 +14,8 @@ use rcon_clock::now_ms;
 use rcon_compat::image::Shown;
 use rcon_engine::Engine;
 use rcon_image::{
-    Image, ImageName, ImportRequest, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository, TagLookup,
-    Transfers,
+    Image, ImageName, ImportRequest, OtherPlatforms, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository,
+    TagLookup, Transfers,
 };
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
@@ -66,8 +66,11 @@ impl Images {
 
     /// Loads the images of a Docker or OCI archive.
     pub async fn load(&self, head: v1::LoadHead, upload: Upload) -> Result<v1::LoadResponse, Failure> {
-        let platform = platform(&head.platform)?.unwrap_or_else(Platform::host);
-        let loaded = archive::with_reader(upload, |reader| self.engine.load_images(platform, reader)).await?;
+        let (platform, others) = match platform(&head.platform)? {
+            Some(requested) => (requested, OtherPlatforms::Skip),
+            None => (Platform::host(), OtherPlatforms::Load),
+        };
+        let loaded = archive::with_reader(upload, |reader| self.engine.load_images_with(platform, others, reader)).await?;
         for image in &loaded {
             let name = image.references.first().map_or_else(|| image.id.to_string(), ToString::to_string);
             self.record_event("load", image.id.to_string(), name);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rcon_image::{ImageId, ImageStore, ImportRequest, Imported, Loaded, Platform, PruneFilter, Pruned, Removed, Usage};
+use rcon_image::{ImageId, ImageStore, ImportRequest, Imported, Loaded, OtherPlatforms, Platform, PruneFilter, Pruned, Removed, Usage};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     sync::mpsc,
@@ -47,7 +47,20 @@ impl Engine {
         platform: Platform,
         archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Vec<Loaded>, EngineError> {
-        self.feed(archive, move |images, input| Ok(images.load(input, &platform)?)).await
+        self.load_images_with(platform, OtherPlatforms::Load, archive).await
+    }
+
+    /// [`Engine::load_images`], with a choice of what happens to images of other platforms.
+    ///
+    /// # Errors
+    /// Also when all images of the archive are skipped.
+    pub async fn load_images_with(
+        &self,
+        platform: Platform,
+        others: OtherPlatforms,
+        archive: impl AsyncRead + Send + Unpin + 'static,
+    ) -> Result<Vec<Loaded>, EngineError> {
+        self.feed(archive, move |images, input| Ok(images.load_with(input, &platform, others)?)).await
     }
 
     /// Writes images as an archive, as fast as it is taken.

@@ -45,6 +45,15 @@ pub struct Loaded {
     pub references: Vec<Reference>,
 }
 
+/// What a load does with images of other platforms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OtherPlatforms {
+    /// They are loaded, as when the user has named no platform.
+    Load,
+    /// They are left out, and their tags keep their present images.
+    Skip,
+}
+
 /// An entry of `manifest.json`, as `docker save` writes it.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -81,6 +90,14 @@ impl ImageStore {
     /// # Errors
     /// When the archive is bad or has no images, or the disk is full; no image is kept then that was not there.
     pub fn load(&self, input: &mut dyn Read, platform: &Platform) -> Result<Vec<Loaded>, ImageError> {
+        self.load_with(input, platform, OtherPlatforms::Load)
+    }
+
+    /// [`ImageStore::load`], with a choice of what happens to images of other platforms.
+    ///
+    /// # Errors
+    /// Also when all images of the archive are skipped.
+    pub fn load_with(&self, input: &mut dyn Read, platform: &Platform, others: OtherPlatforms) -> Result<Vec<Loaded>, ImageError> {
         let unpacked = self.unpack_stream(input)?;
         let archive = Layout::open(&unpacked.root())?;
         let mut loading = Loading {
@@ -94,6 +111,9 @@ impl ImageStore {
             aliases: BTreeMap::new(),
         };
         loading.take_all()?;
+        if others == OtherPlatforms::Skip {
+            loading.skip_other_platforms()?;
+        }
         // All layers first: an image whose neighbour is bad is not taken either.
         for (manifest, _) in loading.found.values() {
             self.unpack_layers(&loading.pins, manifest)?;
@@ -152,6 +172,23 @@ impl Loading<'_> {
         }
         if self.found.is_empty() {
             return Err(ImageError::Archive("it has neither an index.json nor a manifest.json that names images".into()));
+        }
+        Ok(())
+    }
+
+    /// Drops the images of other platforms. Fails if none is left.
+    fn skip_other_platforms(&mut self) -> Result<(), ImageError> {
+        let mut skipped = BTreeSet::new();
+        for (id, image) in std::mem::take(&mut self.found) {
+            let platform = Platform::of_configuration(&read_configuration(&self.store.content, &id)?);
+            if platform.is_named_by(self.platform) {
+                self.found.insert(id, image);
+            } else {
+                skipped.insert(platform.to_string());
+            }
+        }
+        if self.found.is_empty() {
+            return Err(ImageError::ArchivePlatform { wanted: self.platform.to_string(), available: skipped.into_iter().collect() });
         }
         Ok(())
     }

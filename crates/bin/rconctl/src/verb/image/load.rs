@@ -17,7 +17,7 @@ pub struct Args {
     /// Read from this file instead of standard input
     #[arg(short, long, default_value = "-")]
     input: String,
-    /// Platform to load from a multi-platform image, e.g. linux/arm64
+    /// Load only the images for this platform, e.g. linux/arm64
     #[arg(long, default_value = "")]
     platform: String,
     /// Accepted for compatibility: only the loaded images are printed anyway

@@ -20,7 +20,7 @@ pub enum To {
     Stdout,
     /// It is on the way to something else.
     Stderr,
-    /// Nowhere.
+    /// Nowhere, except for warnings, which go to standard error.
     Nobody,
 }
 
@@ -58,6 +58,7 @@ impl Screen {
     /// Shows an update. Returns the result if it is the last of its transfer.
     pub fn update(&mut self, message: v1::TransferUpdate) -> Option<v1::TransferDone> {
         match message.update? {
+            Update::Note(text) if self.to == To::Nobody && text.starts_with("WARNING: ") => eprintln!("{text}"),
             Update::Note(text) => self.line(&text),
             Update::Part(part) => self.part(&part),
             Update::Done(done) => return Some(done),

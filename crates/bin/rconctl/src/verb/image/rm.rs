@@ -21,7 +21,7 @@ pub struct Args {
     /// Accepted for compatibility: images have no parents in rcon
     #[arg(long)]
     no_prune: bool,
-    /// Fail unless each image is for one of these platforms, e.g. linux/arm64 (repeatable)
+    /// Remove only images for these platforms, e.g. linux/arm64 (repeatable); any other counts as missing
     #[arg(long, value_delimiter = ',')]
     platform: Vec<String>,
 }
@@ -30,7 +30,7 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     // One after the other: what one leaves of shared layers goes with the next.
     each_said(args.images, 1, async |image: String| {
-        if let Err(report) = super::platform::require(agent, &image, &args.platform).await {
+        if let Err(report) = super::platform::require_exactly(agent, &image, &args.platform).await {
             return unless_missing(Err(report), args.force);
         }
         let removed = answer(agent.images().remove(v1::RemoveImageRequest { image, force: args.force })).await.map(|removed| {

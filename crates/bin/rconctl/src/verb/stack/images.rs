@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
-use rcon_compat::image::kept;
+use rcon_compat::{image::kept, text::printable};
 use rcon_compose::{Cluster, Diagnostics, Service, Stack};
+use rcon_oci::platform::has_architecture;
 use rcon_proto::{services::registry_host, v1};
 use rcon_types::{FailureKind, registry::ImageParts};
 
@@ -73,6 +74,7 @@ impl ImageOptions {
             let current = current_image(cluster, service);
             let looked_up = found.get(&key(service)).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
             notes.extend(looked_up.and_then(|found| found.as_ref().ok()?.unused_build.clone()));
+            notes.extend(looked_up.and_then(|found| platform_warning(found.as_ref().ok()?, &service.spec)));
             let image = match (looked_up, current) {
                 (Some(Err(refusal)), _) => {
                     diagnostics.errors.insert(service.position_of_field(v1::ServiceField::Image).refusal(refusal.failure()));
@@ -165,6 +167,24 @@ async fn replaces(agent: &Agent, flags: &ImageFlags, cluster: &Cluster, found: &
     // An older manager has not compared their ages, so without the registry a loaded build replaces only another loaded one.
     let is_confirmed = found.lookup == v1::TagLookup::Settled || cluster.feature_level >= COMPARES_IMAGES_LEVEL;
     Ok(is_confirmed || flags.look_up(agent, &current.reference).await?.is_local_build)
+}
+
+/// A warning if the `platform` in the file can run none of those that the image is known to have.
+fn platform_warning(image: &Image, spec: &v1::ServiceSpec) -> Option<String> {
+    let wanted = spec.task.as_ref()?.placement.as_ref()?.platforms.first()?;
+    // Naming the 64-bit platform is how a 32-bit image gets scheduled on such nodes.
+    let runs = |architecture: &str| {
+        has_architecture(wanted, architecture)
+            || [("386", "amd64"), ("arm", "arm64")].iter().any(|(narrow, wide)| architecture == *narrow && has_architecture(wanted, wide))
+    };
+    let mut architectures = image.platforms.iter().filter_map(|platform| platform.split('/').nth(1));
+    if image.platforms.is_empty() || architectures.any(runs) {
+        return None;
+    }
+    let (name, available) = (&spec.name, image.platforms.join(", "));
+    Some(printable(&format!(
+        "service {name} has `platform: {wanted}`, but its image is only for {available}; correct `platform`, or build the image for it"
+    )))
 }
 
 /// A `platform` in the file wins over those that the image has.
