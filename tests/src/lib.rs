@@ -29,7 +29,7 @@ pub use database::Database;
 pub use debian::Debian;
 pub use docker::{Client, DOCKER_SOCKET, Docker, HttpResponse};
 pub use namespace::inside;
-pub use older::older_build;
+pub use older::{PREVIOUS_RELEASE, older_build};
 pub use programs::{Programs, bind_program};
 pub use rconctl::{Node, Rconctl};
 pub use readme::commands;

@@ -18,7 +18,7 @@ use rcon_rpc::{
         reverse_dial_client::ReverseDialClient, standby_client::StandbyClient,
     },
 };
-use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can, older_build};
+use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can};
 
 pub fn identity_of(cluster: &Cluster, host: &str) -> Arc<Identity> {
     let store = IdentityStore::open(&cluster.lab.directory().join(host).join("data")).unwrap();
@@ -162,19 +162,4 @@ fn the_relay_port_of_a_manager_is_open_to_containers_only_while_it_serves_routes
 
     h1.line("swarm update --ingress-constraint node.role==worker").unwrap();
     wait_for_ports(&cluster, "h2", &[], &port);
-}
-
-#[test]
-fn older_workers_keep_their_containers_from_a_manager_that_advertises_a_name() {
-    for release in ["0265ab6c", "cfc7348"] {
-        let Some(programs) = machine_can().then(|| older_build(release)).flatten() else { continue };
-        let cluster = Cluster::hosts_with(vec![HostOptions::default(), HostOptions { programs: Some(programs), ..HostOptions::default() }]);
-        cluster.lab.set_name("manager.example.test", &[[10, 99, 0, 11].into()]).unwrap();
-        cluster.rconctl("h1").line("swarm init --advertise-addr manager.example.test").unwrap();
-        cluster.join("h2", "worker");
-        cluster.import_image("h2");
-        let h1 = cluster.lab.status().unwrap().hosts.remove(0).netns.unwrap();
-        let _other_service = inside(&h1, || TcpListener::bind("10.99.0.11:2378").unwrap());
-        wait_for_ports(&cluster, "h2", &["10.99.0.11:2378"], &["10.99.0.11:2377"]);
-    }
 }

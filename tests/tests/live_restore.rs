@@ -12,8 +12,6 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rcon_lab::Binaries;
 use rcon_tests::{Cluster, IMAGE, Programs, Rconctl, eventually, eventually_within, history::seed, machine_can, older_build};
 
-use crate::upgrade::{LEVEL_1, RELEASE, RELEASE_WITH_ROUTES, RELEASE_WITH_SERVICES};
-
 /// Containers that run all the time.
 const STEADY: usize = 4;
 /// People who work at once.
@@ -167,30 +165,24 @@ fn an_upgrade_to_another_build_loses_no_container_and_no_line_of_a_log() {
         return;
     }
     // Other files with the same programs are another build, too, to whoever looks at files.
-    upgrade_from(&older_build(LEVEL_1).unwrap_or_else(|| Binaries::find().unwrap().directory().to_owned()));
+    upgrade_from(Binaries::find().unwrap().directory());
 }
 
+/// A container keeps the shim that started it through every upgrade.
 #[test]
-fn an_upgrade_from_the_release_loses_no_container_and_no_line_of_a_log() {
-    upgrade_from_release(RELEASE);
-}
-
-#[test]
-fn an_upgrade_from_release_cfc7348_loses_no_container_and_no_line_of_a_log() {
-    upgrade_from_release(RELEASE_WITH_SERVICES);
-}
-
-#[test]
-fn an_upgrade_from_release_0265ab6c_loses_no_container_and_no_line_of_a_log() {
-    upgrade_from_release(RELEASE_WITH_ROUTES);
-}
-
-fn upgrade_from_release(commit: &str) {
-    if !machine_can() {
-        return;
+#[ignore = "builds a release; `./dev test --all` runs it"]
+fn an_upgrade_from_release_4c19c85_loses_no_container_and_no_line_of_a_log() {
+    if machine_can() {
+        upgrade_from(&older_build("4c19c85"));
     }
-    let Some(release) = older_build(commit) else { return };
-    upgrade_from(&release);
+}
+
+#[test]
+#[ignore = "builds a release; `./dev test --all` runs it"]
+fn an_upgrade_from_release_ed94cfbd_loses_no_container_and_no_line_of_a_log() {
+    if machine_can() {
+        upgrade_from(&older_build("ed94cfbd"));
+    }
 }
 
 fn upgrade_from(old: &Path) {
@@ -217,8 +209,10 @@ fn upgrade_from(old: &Path) {
 
     programs.install(&new);
     // The old daemon goes on beside the new files.
-    h1.run(&["run", "--rm", "--init", IMAGE, "true"]).unwrap();
-    let lines = h1.run(&["logs", "counting"]).unwrap().lines().count();
+    let old_rconctl =
+        |line: &str| cluster.lab.run("h1", &["sh", "-c", &format!("{}/rconctl {line}", old.display())]).unwrap().success().unwrap();
+    old_rconctl(&format!("run --rm --init {IMAGE} true"));
+    let lines = old_rconctl("logs counting").lines().count();
     cluster.lab.kill("h1", None).unwrap();
     fs::write(directory.path().join("end"), "").unwrap();
     cluster.lab.start("h1").unwrap();

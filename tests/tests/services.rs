@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use rcon_tests::{Cluster, IMAGE, Programs, Task, eventually, machine_can, older_build};
-
-use crate::upgrade::RELEASE;
+use rcon_tests::{Cluster, IMAGE, Task, eventually, machine_can};
 
 /// The end of `service create` for a web server that stops at once.
 pub const SERVER: &str = "--stop-signal KILL busybox httpd -f -h /www";
@@ -177,40 +175,4 @@ fn tasks_beyond_a_subnet_say_why_they_wait_and_start_when_addresses_are_free() {
 
     h1.line("service scale -d first=1").unwrap();
     h1.wait_for_tasks("second", 2);
-}
-
-/// Upgrades the manager and then the worker of a cluster that was made before services.
-fn upgrade_to_services(programs: [Programs; 2]) {
-    let cluster = Cluster::hosts_with(programs.iter().map(Programs::host).collect());
-    cluster.init();
-    cluster.join("h2", "worker");
-    cluster.import_image("h1");
-    let h1 = cluster.rconctl("h1");
-    let create = format!("service create -d --name web --replicas 2 --replicas-max-per-node 1 {SERVER}");
-    let refusal = format!("{:#}", h1.line(&create).unwrap_err());
-    assert!(refusal.contains("upgrade"), "{refusal}");
-
-    programs[0].upgrade(&cluster, "h1");
-    eventually("the cluster gains services", || h1.line(&create));
-    assert_eq!(nodes(&h1.wait_for_tasks("web", 1)), ["h1"]);
-    assert_eq!(h1.wait_for_task_error("web", "upgrade").state, "Pending");
-
-    programs[1].upgrade(&cluster, "h2");
-    assert_eq!(nodes(&h1.wait_for_tasks("web", 2)), ["h1", "h2"]);
-}
-
-#[test]
-fn a_cluster_gains_services_with_its_managers_and_an_older_worker_gets_no_tasks() {
-    if machine_can() {
-        upgrade_to_services([(); 2].map(|()| Programs::at_level(rcon_proto::services::SERVICES_LEVEL - 1)));
-    }
-}
-
-#[test]
-fn a_cluster_of_the_release_gains_services() {
-    if machine_can()
-        && let Some(release) = older_build(RELEASE)
-    {
-        upgrade_to_services([(); 2].map(|()| Programs::of(&release)));
-    }
 }

@@ -2,8 +2,7 @@
 
 use std::{fs, process::Command};
 
-use rcon_lab::Binaries;
-use rcon_tests::{Cluster, DOCKER_SOCKET, Docker, Programs, older_build};
+use rcon_tests::{Cluster, DOCKER_SOCKET, Docker};
 
 /// Prints all that an image keeps of a directory, but times and owners.
 const DESCRIBE: &str = r#"cd "$1"; for f in $(find . -mindepth 1 | LC_ALL=C sort); do
@@ -146,20 +145,6 @@ fn a_step_signs_with_a_forwarded_agent_or_key_and_cannot_change_the_agent() {
         let output = sh(&cluster, &format!("{build} 2>&1"));
         assert!(output.contains("deploy-key (ED25519)"), "{output}");
     }
-}
-
-#[test]
-fn an_older_client_builds_and_an_older_daemon_is_refused() {
-    let Some(release) = older_build("0265ab6c") else { return };
-    let Some(host) = super::host(&[]) else { return };
-    let older = Programs::of(&release);
-    let cluster = Cluster::hosts_with(vec![older.host(), host]);
-    cluster.init();
-    cluster.join("h2", "worker");
-    sh(&cluster, r"mkdir app; printf 'FROM scratch\nCOPY . /' >app/Dockerfile");
-    let [old, new] = [&*release, Binaries::find().unwrap().directory()].map(|programs| format!("{}/rconctl build -q", programs.display()));
-    assert_eq!(sh(&cluster, &format!("{old} --node h2 app")), sh(&cluster, &format!("{new} --node h2 --build-context lib=app app")));
-    assert!(fail(&cluster, &format!("{new} app"), 1).contains("too old to build images"));
 }
 
 #[test]

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use rcon_tests::{IMAGE, eventually, older_build};
+use rcon_tests::{IMAGE, eventually};
 
 use super::{DAEMON, Host, NO_RECORD};
-use crate::upgrade::{RELEASE, RELEASE_WITH_ROUTES};
 
 /// Makes the running containers look as if an older release had started them.
 const NO_SOURCES: &str = "rm -f /run/rcond/shim/*/mount-sources.json";
@@ -392,23 +391,6 @@ fn a_hung_mount_of_a_running_container_does_not_block_the_start() {
     host.start_daemon();
     let log = host.run("kill -CONT $(cat rclone.pid); cat rcond.log");
     assert!(log.contains("not all containers were checked"), "{log}");
-}
-
-#[test]
-fn a_move_together_with_an_upgrade_is_refused_while_containers_run() {
-    for release in [RELEASE, RELEASE_WITH_ROUTES].into_iter().filter_map(older_build) {
-        for directory in ["'var/my data'", "'var/my data/volumes'"] {
-            let Some(host) = Host::start() else { return };
-            host.start_program(&format!("{}/{DAEMON}", release.display()));
-            host.0.import_image("h1");
-            host.run(&format!("rconctl run -d --name db --network none -v data:/data {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
-            host.wait_for_exit();
-            host.run(&format!("cp -ax {directory}/. disk; mount --bind disk {directory}"));
-            host.assert_fails("still write to the original");
-            host.run(&format!("umount {directory}"));
-            host.assert_db_is_adopted();
-        }
-    }
 }
 
 #[test]

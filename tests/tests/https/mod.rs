@@ -6,7 +6,6 @@ mod certificates;
 mod changes;
 mod clients;
 mod in_flight;
-mod older_proxy;
 mod options;
 mod other_proxies;
 mod outages;

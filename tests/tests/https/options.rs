@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs};
 
 use anyhow::ensure;
 use rcon_lab::{HostOptions, network::GATEWAY_IPV4};
-use rcon_tests::{Cluster, Docker, IMAGE, Programs, eventually, machine_can, older_build};
+use rcon_tests::{Cluster, Docker, IMAGE, eventually, machine_can};
 
 use super::{Setup, outages::power_on, routes::wait_for_status};
 use crate::{dashboard::browser::Browser, nat::cluster_of};
@@ -282,38 +282,4 @@ fn the_health_check_of_routes_fails_when_the_host_shuts_down() {
         ensure!(response == "draining\n503", "{response}");
         Ok(())
     });
-}
-
-#[test]
-fn an_older_node_never_serves_a_route_without_its_options_and_an_older_client_keeps_them() {
-    let Some(release) = machine_can().then(|| older_build("0265ab6c")).flatten() else { return };
-    let older = Programs::of(&release);
-    let cluster = cluster_of(vec![HostOptions::default(), older.host()]);
-    let h1 = cluster.rconctl("h1");
-    let flags = "--name web --constraint node.hostname==h2 --route open.test:80,tls=none";
-    h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} httpd -f -h /www")).unwrap();
-    let routes = ["--route-add=closed.test:80,tls=none,allow=192.0.2.1", "--route-add=sticky.test:80,tls=none,sticky"];
-    let add = ["service", "update", "-d", routes[0], routes[1], "web"];
-    let refusal = h1.fail(&add).unwrap();
-    assert!(refusal.contains("ingress node h2 cannot serve closed.test"), "{refusal}");
-
-    h1.line("swarm update --ingress-constraint node.hostname==h1").unwrap();
-    h1.run(&add).unwrap();
-    h1.line("swarm update --ingress-constraint ''").unwrap();
-    let (rconctl, later) = (release.join("rconctl").display().to_string(), "--route-add=host=later.test,port=80,tls=none");
-    cluster.lab.run("h1", &[&rconctl, "service", "update", "-d", later, "web"]).unwrap().success().unwrap();
-    for (node, closed, sticky) in [("h1", "403", "200"), ("h2", "404", "404")] {
-        for (host, status) in [("later.test", "200"), ("closed.test", closed), ("sticky.test", sticky)] {
-            wait_for_status(&cluster, node, host, status);
-        }
-    }
-    eventually("the route names the older node", || {
-        let row = h1.line("route ls --filter host=closed.test --format '{{.State}} {{.Error}}'")?;
-        ensure!(row.starts_with("degraded ingress node h2"), "{row}");
-        Ok(())
-    });
-
-    older.upgrade(&cluster, "h2");
-    wait_for_status(&cluster, "h2", "closed.test", "403");
-    HOSTS.into_iter().for_each(|node| wait_for_status(&cluster, node, "sticky.test", "200"));
 }

@@ -1,8 +1,8 @@
-//! Routes without certificates: how they change with their service, and their paths to nodes behind NAT and of an older release.
+//! Routes without certificates: how they change with their service, and their paths to nodes behind NAT.
 
 use anyhow::ensure;
 use rcon_lab::{HostOptions, Nat, Site};
-use rcon_tests::{Cluster, Docker, IMAGE, Programs, eventually, machine_can, older_build};
+use rcon_tests::{Cluster, Docker, IMAGE, eventually, machine_can};
 use serde_json::json;
 
 use crate::nat::cluster_of;
@@ -144,43 +144,18 @@ fn a_new_leader_skips_a_deploy_with_a_wrong_port_too() {
 }
 
 #[test]
-fn routes_cross_nat_and_leave_a_node_of_an_older_release_out_until_its_upgrade() {
+#[ignore = "waits for relayed paths; `./dev test --all` runs it"]
+fn routes_cross_nat() {
     if !machine_can() {
         return;
     }
-    let Some(release) = older_build("cfc7348") else { return };
-    let older = Programs::of(&release);
     let [h2, h3] = [1, 2].map(|number| Site::new(number, Nat::FullyRandom).host());
-    let cluster = cluster_of(vec![HostOptions::default(), h2, h3, older.host()]);
-    let h1 = cluster.rconctl("h1");
-    let create = |name: &str, node: &str, flags: &str| {
-        let flags = format!("--name {name} --constraint node.hostname=={node} {flags}");
-        h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} {SERVER}")).unwrap();
-    };
-    create("private", "h2", &format!("--route {} --log-opt labels-regex=^team", route("private.test", 80)));
-    create("held", "h4", &format!("--route {}", route("held.test", 80)));
-    create("old", "h4", &format!("--network {}", crate::nat::NETWORK));
+    let cluster = cluster_of(vec![HostOptions::default(), h2, h3]);
+    let flags = format!("--name private --constraint node.hostname==h2 --route {}", route("private.test", 80));
+    cluster.rconctl("h1").line(&format!("service create -d --no-resolve-image {flags} {IMAGE} {SERVER}")).unwrap();
     for node in ["h1", "h2", "h3"] {
         wait_for_status(&cluster, node, "private.test", "200");
     }
-    h1.wait_for_task_error("held", "too old for routes");
-    let task = h1.wait_for_tasks("old", 1).remove(0).id;
-    let warned = h1.finish(&["service", "update", "-d", "--route-add", &route("old.test", 80), "old"]).unwrap().stderr;
-    assert!(warned.contains("the tasks on node h4 get no requests"), "{warned}");
-    wait_for_status(&cluster, "h1", "old.test", "503");
-
-    // That client drops the fields that it does not know.
-    let rconctl = release.join("rconctl").display().to_string();
-    cluster.lab.run("h1", &[&rconctl, "service", "update", "-d", "--label-add", "by=older", "private"]).unwrap().success().unwrap();
-    assert!(listed(&cluster).unwrap().ends_with("private.test private 1"));
-    let inspected = h1.line("service inspect --format '{{json .Spec}}' private").unwrap();
-    assert!(inspected.contains("labels-regex"), "{inspected}");
-
-    older.upgrade(&cluster, "h4");
-    for (node, host) in [("h1", "old.test"), ("h3", "held.test"), ("h4", "private.test")] {
-        wait_for_status(&cluster, node, host, "200");
-    }
-    assert_eq!(h1.wait_for_tasks("old", 1)[0].id, task);
 }
 
 #[test]

@@ -53,9 +53,10 @@ fn rcond_refuses_a_registry_outside_the_lab_without_a_query_or_a_connection() {
 }
 
 #[test]
+#[ignore = "builds a release; `./dev test --all` runs it"]
 fn a_released_rcond_refuses_a_registry_outside_the_lab() {
-    let Some(build) = rcon_tests::older_build("0265ab6c") else { return };
-    let programs = Programs::of(&build);
+    // The last release that does not know the lab's networks.
+    let programs = Programs::of(&rcon_tests::older_build("0265ab6c"));
     let Some(cluster) = host(programs.host()) else { return };
     assert_refused(&cluster, &[ADDRESS, "h1.test"].map(|registry| format!("rconctl pull {registry}:5000/web")), "outside-the-lab");
 }

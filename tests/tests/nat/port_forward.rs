@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::ensure;
-use rcon_lab::{Binaries, Nat};
-use rcon_tests::{Cluster, IMAGE, Laptop, Programs, Terminal, eventually, inside, machine_can, older_build};
+use rcon_lab::Nat;
+use rcon_tests::{Cluster, IMAGE, Laptop, Terminal, eventually, inside, machine_can};
 
 use super::cluster_behind;
 
@@ -180,17 +180,4 @@ fn a_port_forward_finds_any_address_of_a_container_and_says_what_is_wrong() {
         Ok(())
     });
     [client, server].into_iter().for_each(assert_reset);
-}
-
-#[test]
-fn a_port_forward_through_an_older_daemon_asks_for_an_upgrade() {
-    if !machine_can() {
-        return;
-    }
-    let Some(release) = older_build("cfc7348") else { return };
-    let programs = Programs::of(&release);
-    let cluster = Cluster::hosts_with(vec![programs.host()]);
-    let client = Binaries::find().unwrap().directory().join("rconctl");
-    let failed = cluster.lab.run("h1", &[client.to_str().unwrap(), "port-forward", "80", "/box"]).unwrap();
-    assert!(!failed.status.success() && failed.stderr.contains("too old to forward ports"), "{}", failed.stderr);
 }

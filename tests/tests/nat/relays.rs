@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use rcon_lab::capture::{Direction, Recording};
 use rcon_lab::{HostOptions, Nat, Site};
-use rcon_tests::{Cluster, Programs, eventually, machine_can, older_build};
+use rcon_tests::{Cluster, eventually, machine_can};
 
 use super::traffic::{CLEARTEXT, Connection, EXCHANGE_BYTES};
 use super::{cluster_behind, cluster_of, start_container, wait_until_reachable};
@@ -81,27 +81,4 @@ impl<'a> Ping<'a> {
         // The protocol of an IPv4 packet is at byte 23 of its frame.
         arrived.filter(|frame| frame.bytes.len() > PING_BYTES && frame.bytes[23] == 17).count()
     }
-}
-
-#[test]
-fn nodes_of_the_release_without_relays_work_beside_relayed_ones_and_use_relays_after_their_upgrade() {
-    if !machine_can() {
-        return;
-    }
-    let Some(release) = older_build("cfc7348") else { return };
-    let [public, private] = [(); 2].map(|()| Programs::of(&release));
-    let [h2, h3] = [1, 2].map(|number| Site::new(number, Nat::FullyRandom).host());
-    let h5 = HostOptions { site: Some(Site::new(3, Nat::FullyRandom)), ..private.host() };
-    let cluster = cluster_of(vec![HostOptions::default(), h2, h3, public.host(), h5]);
-    for host in ["h1", "h2", "h3", "h4", "h5"] {
-        start_container(&cluster, host);
-    }
-    let pairs = [("h2", "h3"), ("h4", "h1"), ("h4", "h2"), ("h1", "h5"), ("h4", "h5")];
-    let connections = pairs.map(|(from, to)| Connection::open(&cluster, from, to));
-    connections[0].wait_for_path("relay h1 (udp)");
-    connections.iter().for_each(|connection| connection.exchange("before the upgrade"));
-
-    private.upgrade(&cluster, "h5");
-    Connection::open(&cluster, "h2", "h5").wait_for_path("relay h1 (udp)");
-    connections.iter().for_each(|connection| connection.exchange("after the upgrade"));
 }

@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, ensure};
 use rcon_lab::{Binaries, Lab, Load, Pebble, Workload, debian, rootfs};
-use rcon_tests::{Debian, Laptop, assert_stacks_are_encrypted, commands, eventually_within, machine_can, older_build};
+use rcon_tests::{Debian, Laptop, PREVIOUS_RELEASE, assert_stacks_are_encrypted, commands, eventually_within, machine_can, older_build};
 
 use super::{REPOSITORY, import_image, package};
 use crate::manual::script::assert_shown;
@@ -167,21 +167,32 @@ fn a_further_host_gets_the_tarball_and_its_firewall_is_opened_only_on_request() 
 #[ignore = "boots three Debians and builds an older release; `./dev test --only package` runs it"]
 fn a_locked_cluster_of_the_last_release_is_upgraded_under_load_and_a_failure_stops_at_one_host() {
     let Ok(()) = Load::check_installed().inspect_err(|error| eprintln!("SKIPPED: {error}")) else { return };
-    let Some(release) = machine_can().then(|| older_build("cfc7348")).flatten() else { return };
+    let Some(release) = machine_can().then(|| older_build(PREVIOUS_RELEASE)) else { return };
     let Some(debian) = Debian::boot(3) else { return };
     let Some(laptop) = laptop(&debian) else { return };
     let pack =
-        r#"git archive cfc7348 deploy LICENSE | tar -xC "$1" && DPKG_DEB_COMPRESSOR_TYPE=none "$1/deploy/package.sh" "$0" 0.1.0 "$1" deb"#;
-    assert!(Command::new("sh").args(["-c", pack]).arg(release).arg(laptop.home()).current_dir(REPOSITORY).status().unwrap().success());
-    provision(&laptop, &format!("--package rcon_0.1.0_*.deb {ALL}")).unwrap();
+        r#"git archive "$2" deploy LICENSE | tar -xC "$1" && DPKG_DEB_COMPRESSOR_TYPE=none "$1/deploy/package.sh" "$0" 0.1.0 "$1" deb"#;
+    assert!(
+        Command::new("sh")
+            .args(["-c", pack])
+            .arg(&release)
+            .arg(laptop.home())
+            .arg(PREVIOUS_RELEASE)
+            .current_dir(REPOSITORY)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let released = format!("{}/rconctl", release.display());
+    laptop.run_within(&format!("{released} swarm provision --package rcon_0.1.0_*.deb {ALL}"), DEADLINE).unwrap();
     import_image(&debian, "h1");
     let service = "--no-resolve-image --name web --replicas 3 -p 8080:80 busybox httpd -f -h /www";
-    laptop.run_within(&format!("rconctl service create --quiet {service} && rconctl swarm update --autolock"), DEADLINE).unwrap();
+    laptop.run_within(&format!("{released} service create --quiet {service} && {released} swarm update --autolock"), DEADLINE).unwrap();
     let urls = [11, 12, 13].map(|host| format!("http://10.99.0.{host}:8080"));
     for url in &urls {
         eventually_within(DEADLINE, "the service answers", || laptop.run(&format!("curl -fsS -m 5 {url}")));
     }
-    let tasks = || laptop.run("rconctl service ps --quiet web").unwrap();
+    let tasks = || debian.run("h1", "rconctl service ps --quiet web").unwrap();
     let before = tasks();
 
     let load = Load::start(&debian.lab, &urls).unwrap();

@@ -10,7 +10,6 @@ mod internal;
 mod leaks;
 mod matrix;
 mod model;
-mod older;
 mod probe;
 mod prober;
 pub mod servers;

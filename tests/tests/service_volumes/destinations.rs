@@ -1,8 +1,6 @@
 //! What `volume move` finds on other nodes.
 
-use rcon_lab::HostOptions;
-use rcon_proto::volumes::VOLUMES_LEVEL;
-use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, eventually};
 
 use super::{archives::shell, cluster, create, create_on_h2, wait_for_db};
 
@@ -59,21 +57,6 @@ fn an_empty_volume_on_a_third_node_is_not_taken_for_the_source() {
     let h1 = |script: &str| shell(&cluster, "h1", script);
     h1("echo kept >rows; tar -c rows | rconctl volume import data; rconctl volume create --node h3 data; rconctl volume move data h2");
     assert_eq!(h1("rconctl volume ls --cluster --format {{.Node}}; rconctl volume export --node h2 data | tar -xO"), "h2\nh3\nkept");
-}
-
-#[test]
-fn a_move_that_has_left_a_pinned_slot_behind_is_finished_once() {
-    let Some(programs) = machine_can().then(|| Programs::at_level(VOLUMES_LEVEL - 1)) else { return };
-    let cluster = Cluster::one_manager_with(vec![programs.host(), HostOptions::default()]);
-    ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
-    let h1 = cluster.rconctl("h1");
-    create_on_h2(&cluster, "");
-    shell(&cluster, "h1", "rconctl node update --availability drain h2; rconctl volume export --node h2 data | rconctl volume import data");
-    eventually("the task has stopped", || h1.line("volume rm --node h2 data"));
-
-    h1.line("volume move --from h2 data h1").unwrap();
-    wait_for_db(h1, "h1", 2);
-    assert!(h1.line("volume move --from h2 data h1").unwrap_err().to_string().contains("node `h2` has no volume `data`"));
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! A repeated `volume move` also compares the original with its copy when the cluster is behind NAT, has changed, or has an older leader.
+//! A repeated `volume move` also compares the original with its copy when the cluster is behind NAT or has changed.
 
 use anyhow::ensure;
 use rcon_lab::{Daemon, HostOptions, Nat};
-use rcon_tests::{Cluster, Programs, eventually, machine_can, older_build};
+use rcon_tests::{Cluster, eventually, machine_can};
 
 use super::{
     archives::shell,
@@ -10,7 +10,7 @@ use super::{
     repeated_moves::{move_and_leave_a_large_original, write_byte_and_move},
     wait_for_db, wait_for_volumes,
 };
-use crate::{nat::cluster_behind, upgrade::RELEASE_WITH_ROUTES};
+use crate::nat::cluster_behind;
 
 /// The original on h2 must stay while the copy on h3 differs, and go once it is equal. Then `db` must start with its data.
 fn assert_original_goes_only_when_equal(cluster: &Cluster) {
@@ -61,24 +61,4 @@ fn a_repeated_move_compares_the_copies_after_the_loss_of_the_leader() {
         eventually("the node answers", || cluster.rconctl("h1").line(&format!("volume inspect --node {node} data")));
     }
     assert_original_goes_only_when_equal(&cluster);
-}
-
-#[test]
-fn a_repeated_move_compares_the_copies_when_the_leader_and_both_nodes_run_an_older_release() {
-    let Some(release) = machine_can().then(|| older_build(RELEASE_WITH_ROUTES)).flatten() else { return };
-    let older = Programs::of(&release);
-    // With such timeouts h1 never stands for election.
-    let arguments = ["--election-min-ms", "50000", "--election-max-ms", "60000"].map(String::from).to_vec();
-    let follower = HostOptions { daemon: Daemon::Rcond { arguments }, ..HostOptions::default() };
-    let cluster = Cluster::hosts_with(vec![follower, older.host(), older.host()]);
-    cluster.rconctl("h3").line("swarm init").unwrap();
-    let token = cluster.rconctl("h3").line("swarm join-token --quiet manager").unwrap();
-    for host in ["h2", "h1"] {
-        cluster.rconctl(host).line(&format!("swarm join --token {token} 10.99.0.13:2377")).unwrap();
-    }
-    cluster.wait_until_whole(3);
-    ["h1", "h2", "h3"].into_iter().for_each(|host| cluster.import_image(host));
-    move_and_leave_a_large_original(&cluster, "h3");
-    assert_original_goes_only_when_equal(&cluster);
-    assert_ne!(cluster.rconctl("h1").leader().unwrap(), "h1");
 }

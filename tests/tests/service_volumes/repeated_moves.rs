@@ -1,9 +1,7 @@
 //! When a repeated `volume move` removes the original that the first one has left.
 
 use nix::sys::stat::{Mode, SFlag, mknod};
-use rcon_lab::HostOptions;
-use rcon_proto::volumes::VOLUMES_LEVEL;
-use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, eventually};
 
 use super::{SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
 
@@ -193,14 +191,6 @@ fn a_repeated_move_removes_the_original_after_a_prune_and_a_reboot_of_the_destin
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
 }
 
-/// The manager h1 and workers, at the last feature level that does not record moves.
-fn cluster_without_copy_ids(hosts: usize) -> Option<(Programs, Cluster)> {
-    let programs = machine_can().then(|| Programs::at_level(VOLUMES_LEVEL))?;
-    let cluster = Cluster::one_manager_with([programs.host()].into_iter().chain((1..hosts).map(|_| HostOptions::default())).collect());
-    (1..=hosts).for_each(|number| cluster.import_image(&format!("h{number}")));
-    Some((programs, cluster))
-}
-
 #[test]
 fn a_repeated_move_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
     let Some(cluster) = cluster(2) else { return };
@@ -229,48 +219,6 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_was_missing_and_then_filled
     wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1 missing", "data h2 obsolete"]);
     h1("echo old >$(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/starts");
     wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete"]);
-    assert_original_stays(&cluster);
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_a_copy_that_an_image_has_filled() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", &format!("{DELETE_FILES}; rconctl run --rm --network none -v data:/etc {IMAGE} test -f /etc/passwd"));
-    assert_original_stays(&cluster);
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_an_earlier_move() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(3) else { return };
-    move_and_leave_the_original(&cluster);
-    let said = shell(&cluster, "h1", &format!("{DELETE_FILES}; {IMPORT_BACKUP}; rconctl volume move data h3; rconctl volume move data h3"));
-    assert!(said.contains("the old copy of volume `data` stays on node h2"), "{said}");
-    assert_eq!(shell(&cluster, "h1", "rconctl volume export --node h2 data 2>/dev/null | tar -xO"), "started");
-}
-
-#[test]
-fn a_repeated_move_without_a_record_removes_the_original_of_an_intact_copy() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", "rconctl volume move data h1");
-    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", &format!("{DELETE_FILES}; {IMPORT_BACKUP}"));
-    assert_original_stays(&cluster);
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_a_copy_that_a_task_has_filled_again() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", &format!("{DELETE_FILES}; rconctl service scale db=1"));
-    wait_for_db(cluster.rconctl("h1"), "h1", 1);
     assert_original_stays(&cluster);
 }
 

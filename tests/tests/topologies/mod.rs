@@ -3,7 +3,6 @@
 //! `RCON_TEST_LONG` runs 100 seeds. `RCON_SEED=N` repeats one, and `RCON_SEED=N..M` runs a range.
 
 mod model;
-mod older;
 mod trial;
 
 use std::sync::Mutex;

@@ -3,24 +3,25 @@
 use anyhow::ensure;
 use rcon_tests::{Cluster, Programs, eventually, machine_can, older_build};
 
-use super::level;
+use super::wait_for_migration;
 use crate::firewalls::{FIREWALL, SERVER, is_open, run_named_commands, shell};
 
 /// The last release whose published ports ignore the rules for input.
 const RELEASE: &str = "ed94cfbd";
 
 #[test]
+#[ignore = "builds a release; `./dev test --all` runs it"]
 fn ports_from_before_the_upgrade_stay_open_and_status_lists_them_until_the_firewall_agrees() {
-    let Some(release) = machine_can().then(|| older_build(RELEASE)).flatten() else { return };
+    let Some(release) = machine_can().then(|| older_build(RELEASE)) else { return };
     let programs = Programs::of(&release);
     let cluster = Cluster::hosts_with(vec![programs.host()]);
     let h1 = cluster.rconctl("h1");
-    shell(&cluster, "h1", &format!("{}/rconctl swarm init --advertise-addr 10.99.0.11", release.display())).unwrap();
+    shell(&cluster, "h1", "rconctl swarm init --advertise-addr 10.99.0.11").unwrap();
     cluster.import_image("h1");
     shell(&cluster, "h1", FIREWALL).unwrap();
     let service = "service create -q --no-resolve-image --name web -p 8080:80 -p mode=host,published=8082,target=80";
     for command in [service, "run -d --restart always --name alone -p 8084:80"] {
-        shell(&cluster, "h1", &format!("{}/rconctl {command} {}", release.display(), *SERVER)).unwrap();
+        shell(&cluster, "h1", &format!("rconctl {command} {}", *SERVER)).unwrap();
     }
     let assert_open = || {
         for port in [8080, 8082, 8084] {
@@ -30,10 +31,11 @@ fn ports_from_before_the_upgrade_stay_open_and_status_lists_them_until_the_firew
     assert_open();
 
     programs.upgrade(&cluster, "h1");
+    wait_for_migration(&cluster, &["h1"]);
     let status = || h1.finish(&["status"]).unwrap().stdout;
     eventually("status lists the ports", || {
         let status = status();
-        ensure!(level(&cluster, "h1")? >= 8 && [8080, 8082, 8084].iter().all(|port| status.contains(&format!("port {port}/tcp is open"))));
+        ensure!([8080, 8082, 8084].iter().all(|port| status.contains(&format!("port {port}/tcp is open"))));
         Ok(())
     });
     assert_open();

@@ -13,9 +13,9 @@ use rcon_lab::{
     HostOptions, HostStatus, Nat, Site,
     process::{self, ProcessId},
 };
-use rcon_tests::{Cluster, IMAGE, Programs, eventually, eventually_within, inside, machine_can, older_build};
+use rcon_tests::{Cluster, IMAGE, PREVIOUS_RELEASE, Programs, eventually, eventually_within, inside, machine_can, older_build};
 
-use super::{HOSTS, RELEASE_WITH_ROUTES};
+use super::HOSTS;
 use crate::nat::{cluster_of, start_container, traffic::Connection, wait_until_reachable};
 
 const ROLES: [&str; 6] = ["dns", "ingress", "peer-paths", "peer-relay", "relay", "tunnel"];
@@ -23,8 +23,9 @@ const ROLES: [&str; 6] = ["dns", "ingress", "peer-paths", "peer-relay", "relay",
 const PROXIED: [&str; 2] = ["10.99.0.11:80", "[::1]:8080"];
 
 #[test]
-fn all_six_helpers_of_release_0265ab6c_hand_over_and_no_connection_breaks() {
-    let Some(release) = machine_can().then(|| older_build(RELEASE_WITH_ROUTES)).flatten() else { return };
+#[ignore = "builds a release; `./dev test --all` runs it"]
+fn all_six_helpers_of_the_previous_release_hand_over_and_no_connection_breaks() {
+    let Some(release) = machine_can().then(|| older_build(PREVIOUS_RELEASE)) else { return };
     let programs = [(); 3].map(|()| Programs::of(&release));
     let sites = [None, Some(Site::new(1, Nat::FullyRandom)), Some(Site::new(2, Nat::FullyRandom))];
     let cluster = cluster_of(programs.iter().zip(sites).map(|(programs, site)| HostOptions { site, ..programs.host() }).collect());

@@ -35,7 +35,7 @@ impl Lab {
         let locked = self.lock()?;
         let mut command = entering(&locked, host, false)?;
         let is_installed = locked.host(host).is_ok_and(|host| matches!(host.options.daemon, Daemon::Package { .. }));
-        let path = if is_installed { USUAL_PATH.into() } else { search_path(&locked) };
+        let path = if is_installed { USUAL_PATH.into() } else { search_path(&locked, host) };
         command.arg(program).env("PATH", path).env("RCON_HOST", socket_of_host()).envs(registry_guard::RCOND);
         Ok(command)
     }
@@ -120,7 +120,7 @@ pub(crate) fn spawn(locked: &Locked, position: usize) -> Result<(), LabError> {
     let log = OpenOptions::new().create(true).append(true).open(&path).map_err(|error| LabError::file("open", &path, error))?;
     let again = log.try_clone().map_err(|error| LabError::file("open", &path, error))?;
     let mut command = entering(locked, &host.name, true)?;
-    command.args(words).current_dir("/").env_clear().env("PATH", search_path(locked));
+    command.args(words).current_dir("/").env_clear().env("PATH", search_path(locked, &host.name));
     command.envs(DAEMON_ENVIRONMENT.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
     command.envs(registry_guard::RCOND);
     // Programs of its own may be an older release.
@@ -211,9 +211,14 @@ pub(crate) fn entering_as(locked: &Locked, init: i32, seats: Vec<PathBuf>, detac
     Ok(command)
 }
 
-fn search_path(locked: &Locked) -> OsString {
-    let mut path = locked.record.binaries.clone().into_os_string();
-    path.push(":");
+/// A host's own programs come first, because a daemon serves only the `rconctl` of its version.
+fn search_path(locked: &Locked, host: &str) -> OsString {
+    let own = locked.host(host).ok().and_then(|host| host.options.programs.as_ref());
+    let mut path = OsString::new();
+    for directory in own.into_iter().chain([&locked.record.binaries]) {
+        path.push(directory);
+        path.push(":");
+    }
     path.push(std::env::var_os("PATH").unwrap_or_else(|| USUAL_PATH.into()));
     path
 }

@@ -51,7 +51,7 @@ pub struct HostOptions {
     pub mtu: Option<u32>,
     /// What its daemon has in its environment besides the usual, as name and value.
     pub environment: Vec<(String, String)>,
-    /// Where its `rcond` and `rcon-shim` are, if they are not the lab's.
+    /// Where its `rcond`, `rconctl` and `rcon-shim` are, if they are not the lab's.
     #[serde(default)]
     pub programs: Option<PathBuf>,
     /// The LAN behind NAT that it is in; `None`: it is on the fabric itself.

@@ -26,6 +26,8 @@ fn released_managers_keep_their_writes_standbys_stacks_alerts_and_backups_throug
             boot_from(&cluster, host, &data.join(format!("outage-{host}.tar.gz")));
         }
         assert_eq!(cluster.rconctl("h2").wait_until_replicated("orders").node, "h3");
+        let refusal = cluster.rconctl("h2").fail(&["service", "scale", "--detach", "site_web=2"]).unwrap();
+        assert!(refusal.contains("h1") && refusal.contains("swarm provision"), "h1 is not known to be upgraded: {refusal}");
         cluster.lab.start("h1").unwrap();
         assert_as_recorded(&cluster, &data.join("outage.json"));
         let lost =

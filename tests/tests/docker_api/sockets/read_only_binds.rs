@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::ensure;
 use rcon_lab::Binaries;
-use rcon_tests::{Cluster, Docker, IMAGE, Programs, bind_program, eventually, machine_can, older_build};
+use rcon_tests::{Cluster, Docker, IMAGE, PREVIOUS_RELEASE, Programs, bind_program, eventually, machine_can, older_build};
 use serde_json::Value;
 
 const SOCKET: &str = "/var/run/docker.sock";
@@ -134,8 +134,9 @@ fn no_spelling_or_directory_gives_a_read_only_bind_a_socket_that_allows_changes(
 }
 
 #[test]
+#[ignore = "builds a release; `./dev test --all` runs it"]
 fn containers_and_services_of_an_earlier_release_keep_their_access_until_they_are_deployed_again() {
-    let Some(release) = machine_can().then(|| older_build("ed94cfbd")).flatten() else { return };
+    let Some(release) = machine_can().then(|| older_build(PREVIOUS_RELEASE)) else { return };
     let programs = Programs::of(&release);
     let cluster = Cluster::hosts_with(vec![programs.host()]);
     let (host, curl) = (Docker::rcon(&cluster.lab, "h1"), curl());
