@@ -5,8 +5,6 @@
 
 use crate::v1;
 
-/// The feature level from which the state has more than a node's advertised IP address and the operator's override.
-pub const ADDRESS_SETS_LEVEL: u32 = 7;
 /// The most entries of `NodeDescription.other_addresses`, and of `Node.reached_addresses`.
 pub const MAX_OTHER_ADDRESSES: usize = 4;
 

@@ -1,7 +1,5 @@
 //! What nodes, managers and clients share about alerts.
 
-/// The feature level that brought alerts and the heartbeat URL.
-pub const ALERTS_LEVEL: u32 = 7;
 /// The longest URL of a receiver.
 pub const MAX_URL_BYTES: usize = 2048;
 /// The `disk_pressure_percent` that is a warning. By default, images are collected before that.

@@ -4,8 +4,6 @@ use rcon_types::{Failure, FailureKind};
 
 use crate::{Bytes, v1};
 
-/// The feature level that brought automatic backups.
-pub const BACKUPS_LEVEL: u32 = 7;
 /// The time between scheduled backups.
 pub const INTERVAL_MS: u64 = 12 * 3_600_000;
 /// The largest backup that is stored or restored.

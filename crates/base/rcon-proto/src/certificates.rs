@@ -4,10 +4,6 @@ use std::fmt;
 
 use crate::v1;
 
-/// The feature level that brought certificates.
-pub const CERTIFICATES_LEVEL: u32 = 6;
-/// The feature level that brought `Certificate.expired`, and jobs that renew a certificate.
-pub const UPLOAD_RENEWAL_LEVEL: u32 = 7;
 /// The container label of a job with the path of the certificate that it writes.
 pub const FILE_LABEL: &str = "rcon.certificate.file";
 /// The most bytes of a user's chain, and of the key.

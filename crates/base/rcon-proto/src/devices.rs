@@ -6,8 +6,6 @@ use rcon_types::device::{ALL, CdiDevice, DeviceRequest, Unavailable, select, spl
 
 use crate::v1;
 
-/// The feature level from which nodes report their CDI devices, and services can ask for them.
-pub const DEVICES_LEVEL: u32 = 6;
 /// The most names in a node's list of CDI devices, those in `parts` included.
 pub const MAX_NODE_DEVICE_NAMES: usize = 1024;
 

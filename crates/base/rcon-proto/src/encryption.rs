@@ -6,10 +6,6 @@ use rcon_types::{Failure, FailureKind};
 
 use crate::{convert, v1};
 
-/// The feature level from which a cluster can encrypt overlays by default, and in place.
-pub const ENCRYPTION_LEVEL: u32 = 7;
-/// The feature level at which a cluster's default turns to encrypted overlays.
-pub const DEFAULT_ENCRYPTION_LEVEL: u32 = 8;
 /// The driver option.
 const OPTION: &str = "encrypted";
 

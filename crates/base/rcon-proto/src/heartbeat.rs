@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// From this feature level on, every manager that may become the leader knows intervals of more than a second.
-pub const HEARTBEAT_LEVEL: u32 = 5;
 /// Each this many nodes add one second to the interval.
 const NODES_PER_SECOND: usize = 1_000;
 /// The longest interval. It is below the 10 s after which a server pings a silent connection.
@@ -14,14 +12,14 @@ const MAX_SECONDS: u32 = 8;
 pub struct Interval(u32);
 
 impl Interval {
-    /// One second: the interval of up to 1,000 nodes, and of older versions.
+    /// One second: the interval of up to 1,000 nodes.
     pub const SHORTEST: Self = Self(1);
 
     /// The interval of a cluster with this many nodes.
     #[must_use]
-    pub fn of_cluster(nodes: usize, feature_level: u32) -> Self {
+    pub fn of_cluster(nodes: usize) -> Self {
         let seconds = u32::try_from(nodes.div_ceil(NODES_PER_SECOND)).unwrap_or(MAX_SECONDS);
-        if feature_level < HEARTBEAT_LEVEL { Self::SHORTEST } else { Self(seconds.clamp(1, MAX_SECONDS)) }
+        Self(seconds.clamp(1, MAX_SECONDS))
     }
 
     /// The nearest valid interval to a field `interval_ms`.
@@ -54,10 +52,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_interval_grows_with_the_cluster_once_all_managers_know_it() {
-        let seconds = |nodes| Interval::of_cluster(nodes, HEARTBEAT_LEVEL).seconds();
+    fn the_interval_grows_with_the_cluster() {
+        let seconds = |nodes| Interval::of_cluster(nodes).seconds();
         assert_eq!([0, 3, 1_000, 1_001, 5_000, 100_000].map(seconds), [1, 1, 1, 2, 5, 8]);
-        assert_eq!(Interval::of_cluster(5_000, HEARTBEAT_LEVEL - 1), Interval::SHORTEST);
     }
 
     #[test]

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::v1;
 
-/// The feature level from which nodes report the ports of tasks, and the leader says how long a new task may take to listen.
-pub const LISTENING_LEVEL: u32 = 7;
 /// The most ports in a list of [`v1::ListeningPorts`] or [`v1::ListenWait`].
 pub const MAX_LISTED_PORTS: usize = 64;
 /// From here on, a port may have been chosen by the kernel: the default of `net.ipv4.ip_local_port_range`.

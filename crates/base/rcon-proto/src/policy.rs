@@ -11,9 +11,6 @@ use rcon_types::{
 
 use crate::v1;
 
-/// The feature level that brought network policy.
-pub const POLICY_LEVEL: u32 = 6;
-
 /// Reads a stored policy. An entry that cannot be parsed allows nothing, and an unknown mode enforces.
 #[must_use]
 pub fn read(policy: &v1::NetworkPolicy) -> Policy {

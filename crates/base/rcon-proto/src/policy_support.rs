@@ -27,7 +27,7 @@ impl PolicyNeeds {
         }
     }
 
-    /// Whether a node meets them. One that reports no support has a release without network policy.
+    /// Whether a node meets them.
     #[must_use]
     pub fn are_met_by(self, support: Option<&v1::PolicySupport>) -> bool {
         let (allow_from, allow_to) = support.map_or((false, false), |support| (support.allow_from, support.allow_to));
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_list_needs_its_own_support_and_an_older_node_has_none() {
+    fn each_list_needs_its_own_support_and_a_node_without_a_report_has_none() {
         let list = Some(v1::AllowList::default());
         let from = v1::NetworkPolicy { allow_from: list.clone(), ..Default::default() };
         let to = v1::NetworkPolicy { allow_to: list, ..Default::default() };

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use crate::{
-    relays::RELAYS_LEVEL,
-    v1::{self, missing_path::Cause, peer_path::Kind},
-};
+use crate::v1::{self, missing_path::Cause, peer_path::Kind};
 
 /// The most missing paths in one answer.
 pub const MAX_MISSING: usize = 256;
@@ -50,19 +47,6 @@ impl v1::MissingPath {
         let reason = format!("network `{network}` is not encrypted, and plain overlays cannot cross NAT and are never relayed");
         let hint = format!("`rconctl network encrypt {network}` encrypts it while its containers run");
         Self { networks: vec![network.to_owned()], ..Self::new(Cause::PlainOverlay, reason, hint) }
-    }
-
-    /// Why two nodes behind different NATs cannot use a relay, if they cannot. `old_node` is one of them whose release has no relays.
-    #[must_use]
-    pub fn without_relays(cluster_level: u32, old_node: Option<&str>) -> Option<Self> {
-        if cluster_level < RELAYS_LEVEL {
-            let reason =
-                format!("they are behind different NATs, and the cluster is below feature level {RELAYS_LEVEL}, which relays need");
-            return Some(Self::new(Cause::FeatureLevel, reason, "upgrade rcond on every manager, and on both nodes"));
-        }
-        let node = old_node?;
-        let reason = format!("they are behind different NATs, and node {node} runs a release without relays");
-        Some(Self::new(Cause::OldNode, reason, format!("upgrade rcond on {node}")))
     }
 
     /// The two hostnames, sorted.
@@ -127,11 +111,5 @@ mod tests {
             texts((2..8).map(pair).collect()),
             ["no path between nodes h1 and h2, h1 and h3, h1 and h4, h1 and h5 (and 2 more): why"]
         );
-    }
-
-    #[test]
-    fn relays_need_the_feature_level_and_two_new_nodes() {
-        let cause = |level, old| v1::MissingPath::without_relays(level, old).map(|missing| missing.cause());
-        assert_eq!([cause(5, None), cause(6, Some("h2")), cause(6, None)], [Some(Cause::FeatureLevel), Some(Cause::OldNode), None]);
     }
 }

@@ -2,10 +2,6 @@
 
 use crate::v1;
 
-/// The feature level that brought relays.
-pub const RELAYS_LEVEL: u32 = 6;
-/// The feature level from which the relay port also carries the control plane and routes.
-pub const SHARED_PORT_LEVEL: u32 = 7;
 /// The UDP and TCP port of relays, unless the cluster sets another.
 pub const DEFAULT_RELAY_PORT: u16 = 51821;
 /// The most relays of a cluster: a node keeps a connection to each.
@@ -51,16 +47,10 @@ pub fn served_port(set: &v1::Assignments) -> Option<u16> {
 /// to the same result.
 #[must_use]
 pub fn is_managed(own: &v1::Node, peer: &v1::Peer) -> bool {
-    own.id != peer.node_id && own.supports_relay() && peer.supports_relay && (own.needs_relay() || peer.needs_relay)
+    own.id != peer.node_id && (own.needs_relay() || peer.needs_relay)
 }
 
 impl v1::Node {
-    /// Whether its release can use a relay, and be one.
-    #[must_use]
-    pub fn supports_relay(&self) -> bool {
-        self.description.as_ref().is_some_and(|described| described.feature_level >= RELAYS_LEVEL)
-    }
-
     /// Whether it has reported that it is behind NAT.
     #[must_use]
     pub fn is_behind_nat(&self) -> bool {
@@ -98,13 +88,13 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_is_managed_if_both_support_relays_and_one_needs_them() {
-        let managed = |feature_level, own_needs, supports_relay, needs_relay| {
-            let description = Some(v1::NodeDescription { feature_level, needs_relay: own_needs, ..Default::default() });
+    fn a_pair_is_managed_if_one_of_them_needs_relays() {
+        let managed = |own_needs, needs_relay| {
+            let description = Some(v1::NodeDescription { needs_relay: own_needs, ..Default::default() });
             let own = v1::Node { id: vec![1; 16].into(), description, ..Default::default() };
-            is_managed(&own, &v1::Peer { node_id: vec![2; 16].into(), supports_relay, needs_relay, ..Default::default() })
+            is_managed(&own, &v1::Peer { node_id: vec![2; 16].into(), needs_relay, ..Default::default() })
         };
-        assert!(managed(6, true, true, false) && managed(6, false, true, true));
-        assert!(!managed(6, false, true, false) && !managed(6, true, false, false) && !managed(5, false, true, true));
+        assert!(managed(true, false) && managed(false, true));
+        assert!(!managed(false, false));
     }
 }

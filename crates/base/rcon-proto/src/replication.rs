@@ -6,9 +6,6 @@ use rcon_types::{ByteSize, NodeId, duration::duration_ms};
 
 use crate::v1::{self, ReplicaAction};
 
-/// The feature level from which volumes can have a standby.
-pub const STANDBY_LEVEL: u32 = 7;
-
 /// On a mount's volume: the number of standbys, 0 or 1.
 pub const STANDBY_LABEL: &str = "rcon.standby";
 /// With [`STANDBY_LABEL`]: the size of the image, such as `20G`.

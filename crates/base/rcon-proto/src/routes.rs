@@ -9,10 +9,6 @@ pub use self::options::subnet;
 pub use self::parse::{from_fields, normalise, parse, parse_key, take_label};
 use crate::v1;
 
-/// The feature level that brought routes.
-pub const ROUTES_LEVEL: u32 = 6;
-/// The feature level that brought their options, and further settings.
-pub const ROUTE_OPTIONS_LEVEL: u32 = 7;
 /// The TCP ports on which ingress nodes serve HTTP and HTTPS.
 pub const INGRESS_PORTS: [u16; 2] = [80, 443];
 /// The longest text in a node's report of its proxy.
@@ -21,8 +17,6 @@ pub const MAX_PROBLEM_BYTES: usize = 1024;
 pub const MAX_ROUTE_FAULTS: usize = 128;
 /// The most routes that a node reports as connected.
 pub const MAX_CONNECTED_ROUTES: usize = 4096;
-/// The feature level from which nodes report them.
-pub const CONNECTED_ROUTES_LEVEL: u32 = 7;
 /// The most routes of a service.
 pub const MAX_SERVICE_ROUTES: usize = 100;
 /// The service label that stands for routes in Docker's formats. It is never stored as a label.
@@ -74,7 +68,7 @@ impl v1::Route {
         self.host.starts_with("*.")
     }
 
-    /// Whether it needs [`ROUTE_OPTIONS_LEVEL`].
+    /// Whether it has more than a plain host, a path, a port, `protocol=h2c` and `tls=none`.
     #[must_use]
     pub fn has_options(&self) -> bool {
         let has_new_value = self.is_wildcard() || self.protocol() == v1::RouteProtocol::Https || self.tls() == v1::RouteTls::Passthrough;
@@ -97,14 +91,7 @@ impl v1::Route {
 }
 
 impl v1::MeshRoute {
-    /// Moves the host to `concealed_host`. No request matches what is left: proxies compare hosts in lower case.
-    pub fn conceal(&mut self) {
-        if let Some(route) = &mut self.route {
-            self.concealed_host = std::mem::replace(&mut route.host, format!("CONCEALED {}", self.mesh_port));
-        }
-    }
-
-    /// The route as it was before [`Self::conceal`].
+    /// Its route with the real host, which a leader of the previous format sends in `concealed_host`.
     #[must_use]
     pub fn revealed(&self) -> Option<v1::Route> {
         let route = self.route.clone()?;
@@ -172,32 +159,10 @@ impl v1::RouteTls {
     }
 }
 
-impl v1::IngressUpdate {
-    /// Whether it names a setting that needs [`ROUTE_OPTIONS_LEVEL`].
-    #[must_use]
-    pub fn needs_options_level(&self) -> bool {
-        [&self.default_certificate, &self.acme_profile, &self.acme_eab_id, &self.acme_eab_secret].into_iter().any(Option::is_some)
-    }
-}
-
 impl v1::IngressSettings {
     /// The URL of the ACME directory.
     #[must_use]
     pub fn directory(&self) -> &str {
         if self.acme_directory.is_empty() { DEFAULT_ACME_DIRECTORY } else { &self.acme_directory }
-    }
-}
-
-impl v1::Node {
-    /// Whether its release can run the proxy, and take a proxy's connections for its tasks.
-    #[must_use]
-    pub fn supports_routes(&self) -> bool {
-        self.description.as_ref().is_some_and(|described| described.feature_level >= ROUTES_LEVEL)
-    }
-
-    /// Whether its release knows the options of routes.
-    #[must_use]
-    pub fn supports_route_options(&self) -> bool {
-        self.description.as_ref().is_some_and(|described| described.feature_level >= ROUTE_OPTIONS_LEVEL)
     }
 }

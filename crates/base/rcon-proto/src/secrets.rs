@@ -2,13 +2,8 @@
 
 use rcon_types::{Id, id::Kind};
 
-use crate::{
-    services::SERVICES_LEVEL,
-    v1::{self, SecretKind},
-};
+use crate::v1::{self, SecretKind};
 
-/// The feature level that brought secrets and configs.
-pub const SECRETS_LEVEL: u32 = 4;
 /// The longest name.
 const MAX_NAME: usize = 64;
 /// Default of `SecretReference.mode`.
@@ -121,12 +116,6 @@ impl v1::ServiceSpec {
 }
 
 impl v1::Template {
-    /// The feature level that a node needs for its tasks. An older node would run them without their secrets.
-    #[must_use]
-    pub fn node_level(&self) -> u32 {
-        if self.secrets().is_empty() { SERVICES_LEVEL } else { SECRETS_LEVEL }
-    }
-
     /// The secrets and configs of its tasks.
     #[must_use]
     pub fn secrets(&self) -> &[v1::SecretReference] {

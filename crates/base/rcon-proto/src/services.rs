@@ -8,25 +8,8 @@ use rcon_types::{Backoff, EndpointId, NetworkId, NodeId, TaskId};
 
 use crate::v1::{self, TaskState};
 
-/// The feature level that brought services.
-pub const SERVICES_LEVEL: u32 = 3;
-/// The feature level from which a registry login belongs to one service.
-pub const SERVICE_LOGINS_LEVEL: u32 = 6;
-/// From this feature level on, addresses follow the running tasks, tasks have their host names in DNS, and nodes withdraw their own tasks.
-pub const TRAFFIC_LEVEL: u32 = 6;
-/// The feature level from which an unfinished update keeps its rollback target, and a new task may have an earlier template.
-pub const SAFE_UPDATES_LEVEL: u32 = 6;
-/// The feature level from which tasks on the network `host` may have ports in `host` mode.
-pub const HOST_NETWORK_PORTS_LEVEL: u32 = 6;
-/// The feature level from which managers choose the update order of a service that names none.
-pub const AUTOMATIC_ORDER_LEVEL: u32 = 7;
-/// The feature level of `TaskSpec.drains_requests`.
-pub const REQUEST_DRAIN_LEVEL: u32 = 7;
-
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-/// The feature level from which a deploy saves its stack for a rollback.
-pub const STACK_ROLLBACK_LEVEL: u32 = 7;
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");

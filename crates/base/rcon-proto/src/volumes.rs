@@ -6,12 +6,6 @@ use rcon_types::NodeId;
 
 use crate::v1::{self, VolumeContent, VolumeCopyState};
 
-/// The feature level from which the cluster records where volumes are.
-pub const VOLUMES_LEVEL: u32 = 6;
-
-/// The feature level from which copies have ids, and claims have generations.
-pub const COPY_IDS_LEVEL: u32 = 7;
-
 /// With the value `true` on a mount's volume: its services empty it themselves, as with a spool directory.
 pub const MAY_BE_EMPTY_LABEL: &str = "rcon.may-be-empty";
 
@@ -157,7 +151,7 @@ impl v1::NodeVolume {
 }
 
 impl v1::VolumeCopy {
-    /// What its node needs to recognise it; none below feature level 7, and for an external volume.
+    /// What its node needs to recognise it; none for a copy without an id, and for an external volume.
     #[must_use]
     pub fn identity(&self) -> Option<v1::CopyIdentity> {
         (self.id != 0 && !self.external).then(|| self.into())

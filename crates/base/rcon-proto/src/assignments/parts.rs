@@ -65,7 +65,7 @@ pub fn add_endpoints<'a>(part: &mut v1::AssignmentsDelta, endpoints: impl IntoIt
     }
 }
 
-/// The same delta without parts and groups, as [`super::apply_delta`] and older nodes need it.
+/// The same delta without parts and groups, as [`super::apply_delta`] needs it.
 ///
 /// # Errors
 /// When a part cannot be decoded or has parts itself, or a member of a group names no task.
