@@ -48,7 +48,7 @@ pub struct Outcome {
 }
 
 /// Why a transaction does not go through.
-enum Halt {
+pub(crate) enum Halt {
     /// The user's matter.
     Refused(Refusal),
     /// The node's.
@@ -189,9 +189,9 @@ fn result_of(recorded: v1::TxnOutcome) -> Result<v1::Applied, v1::Rejected> {
 }
 
 /// A state in the making; dropped when any of its operations is refused.
-struct Transition {
-    state: State,
-    index: u64,
+pub(crate) struct Transition {
+    pub(crate) state: State,
+    pub(crate) index: u64,
     time_ms: u64,
     /// Whether this transaction creates the cluster.
     initialised: bool,

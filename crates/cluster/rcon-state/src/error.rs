@@ -1,10 +1,8 @@
 //! What stops a node, and how a rejection reaches people.
 
-use rcon_proto::v1;
+use rcon_proto::{format::CURRENT, v1};
 use rcon_types::{Failure, FailureKind, failure::untyped};
 use thiserror::Error;
-
-use crate::limits::feature_level;
 
 /// An entry that this binary cannot apply. The node stops: skipping it would make its state differ from the others'.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -18,7 +16,7 @@ pub enum ApplyError {
         op: usize,
     },
     /// The cluster was raised to a feature level above ours.
-    #[error("entry {index} raises the cluster to feature level {level}, this version supports {}", feature_level())]
+    #[error("entry {index} raises the cluster to feature level {level}, this version supports {}", CURRENT)]
     FeatureLevel {
         /// Index of the entry.
         index: u64,
@@ -71,7 +69,7 @@ pub enum SnapshotError {
         position: usize,
     },
     /// The snapshot is of a cluster whose feature level is above ours.
-    #[error("the snapshot has feature level {level}, this version supports {}", feature_level())]
+    #[error("the snapshot has feature level {level}, this version supports {}", CURRENT)]
     FeatureLevel {
         /// Its level.
         level: u32,

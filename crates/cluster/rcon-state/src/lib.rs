@@ -19,6 +19,7 @@ pub mod limits;
 mod logins;
 mod lookup;
 mod mesh;
+pub mod migrate;
 mod recent;
 mod relays;
 mod routes;

@@ -1,11 +1,6 @@
 //! Every limit and number of the state machine in one place.
 //!
-//! Changing one changes what `apply` does, so it needs a new [`feature_level`].
-
-pub use rcon_proto::levels::feature_level;
-
-/// From this feature level on, only whoever knows the cluster's level can become a manager.
-pub(crate) const MANAGERS_KNOW_THE_LEVEL: u32 = 2;
+//! Changing one changes what `apply` does, so it needs a new format and a rule in [`crate::migrate`].
 
 /// Raft id of the first manager. Entry 1 of every log is the first leader's blank one, so no other reservation has it.
 pub const FIRST_RAFT_ID: u64 = 1;
@@ -61,13 +56,6 @@ pub const MIN_MTU: u32 = 1_280;
 /// The largest MTU of a network.
 pub const MAX_MTU: u32 = 65_535;
 
-/// The feature level from which overlays have several subnets of a family, auxiliary addresses and fixed MAC addresses, and are given
-/// subnets without hosts in them.
-pub const ADDRESSING_LEVEL: u32 = 2;
-/// The feature level from which overlays have DNS settings, and a container's name may be long and exist on several nodes.
-pub const NAMES_LEVEL: u32 = 4;
-/// The feature level from which an overlay may request its VXLAN id, and an endpoint may go without IPv6.
-pub const NETWORK_OPTIONS_LEVEL: u32 = 6;
 /// Routed subnets in one node's description.
 pub const MAX_ROUTED_SUBNETS: usize = 64;
 /// Most subnets of a network: each is a route in each of its containers.
@@ -91,8 +79,6 @@ pub const MESH_BACKENDS: usize = 32;
 pub const MAX_SERVICE_PORTS: usize = 1_024;
 /// The longest error or hint in a task's status, in bytes.
 pub const MAX_STATUS_TEXT: usize = 1_024;
-/// The most registries that a cluster keeps a shared login for, below feature level 6.
-pub const MAX_LOGINS: usize = 256;
 /// The largest registry login in bytes. Some clouds' tokens have several kilobytes.
 pub const MAX_LOGIN_BYTES: usize = 32 << 10;
 /// The most secrets and configs of a cluster.
@@ -101,7 +87,5 @@ pub const MAX_SECRETS: usize = 10_000;
 pub const MAX_CERTIFICATES: usize = 2_000;
 /// The most data in all their versions, in bytes. Every manager keeps it in memory and in each snapshot.
 pub const MAX_SECRET_BYTES: usize = 256 << 20;
-/// From this feature level on, an assignment is also skipped for a taken host port or too many replicas on the node.
-pub(crate) const PLACEMENT_CHECK_LEVEL: u32 = 4;
 /// The most volumes that one operation adds to, changes in or removes from a node's inventory.
 pub const MAX_INVENTORY_CHANGES: usize = 2_048;

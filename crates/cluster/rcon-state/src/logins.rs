@@ -1,5 +1,4 @@
 //! Registry logins. Each belongs to one service and one repository, so a rollback to another repository finds the login that it had.
-//! Below feature level 6 all services share one login for each registry.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use crate::State;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Logins {
-    /// By host.
+    /// By host. Only a state that awaits its migration has any.
     pub(crate) shared: OrdMap<String, Arc<v1::RegistryLogin>>,
     /// Each list is ordered by host and repository, and is not empty.
     pub(crate) by_service: OrdMap<ServiceId, Vec<Arc<v1::RegistryLogin>>>,
@@ -55,12 +54,6 @@ pub(crate) fn is_for(login: &v1::RegistryLogin, image: &str) -> bool {
 }
 
 impl State {
-    /// The login that all services share for a registry, below feature level 6.
-    #[must_use]
-    pub fn registry_login(&self, host: &str) -> Option<&v1::RegistryLogin> {
-        self.workloads.logins.shared.get(host).map(Arc::as_ref)
-    }
-
     /// The login with which the tasks of a service pull an image.
     #[must_use]
     pub fn service_login(&self, service: ServiceId, image: &str) -> Option<&v1::RegistryLogin> {

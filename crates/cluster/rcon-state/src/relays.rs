@@ -47,7 +47,7 @@ impl State {
 }
 
 pub(crate) fn can_relay(node: &v1::Node) -> bool {
-    node.supports_relay() && !node.is_behind_nat()
+    !node.is_behind_nat()
 }
 
 /// A node that has nothing but a session with a manager reaches its control address, and may not reach its data address.

@@ -1,7 +1,5 @@
 //! Reads the routes of all services.
 
-use std::collections::BTreeSet;
-
 use rcon_proto::v1;
 use rcon_types::ServiceId;
 
@@ -14,15 +12,6 @@ impl State {
             let routes = &self.service(*id)?.spec.as_ref()?.routes;
             Some((*id, routes.iter().find(|route| route.host == *host && route.path == *path)?))
         })
-    }
-
-    /// Whether a route of any service has options for a host.
-    #[must_use]
-    pub fn has_route_options(&self, host: &str) -> bool {
-        let of_host = self.workloads.index.routes.range((host.to_owned(), String::new())..).take_while(|(key, _)| key.0 == host);
-        let owners: BTreeSet<ServiceId> = of_host.map(|(_, id)| *id).collect();
-        let specs = owners.into_iter().filter_map(|id| self.service(id)?.spec.as_ref());
-        specs.flat_map(|spec| &spec.routes).any(|route| route.host == host && route.has_options())
     }
 
     /// The routes whose `auth` names a secret, with the names of their services.

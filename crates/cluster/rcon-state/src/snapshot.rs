@@ -2,11 +2,7 @@
 
 use std::{borrow::Borrow, mem::take, sync::Arc};
 
-use rcon_proto::{
-    Message, convert,
-    levels::{Replicated, without_newer},
-    v1,
-};
+use rcon_proto::{Message, convert, v1};
 use rcon_types::{
     Id, NetworkId, Vni,
     id::{Kind, TaskKind},
@@ -14,7 +10,7 @@ use rcon_types::{
 use sha2::{Digest, Sha256};
 
 use crate::{
-    SnapshotError, State, certificates::Certificates, cursor::AddressCursor, index::EndpointIds, limits::feature_level, recent::Recent,
+    SnapshotError, State, certificates::Certificates, cursor::AddressCursor, index::EndpointIds, migrate::check_snapshot, recent::Recent,
     volumes::Volumes, workloads::TaskIds,
 };
 
@@ -139,10 +135,8 @@ impl State {
             }
             recent
         });
-        // What managers of an older version do not know is no difference. A snapshot has no operations that this could refuse.
-        let level = self.cluster.as_ref().map_or_else(feature_level, |cluster| cluster.feature_level);
         let mut hasher = Sha256::new();
-        self.encode_pieces(recent, |piece| hasher.update(without_newer(Replicated::Snapshot, piece.into(), level).unwrap_or_default()));
+        self.encode_pieces(recent, |piece| hasher.update(piece));
         hasher.finalize().into()
     }
 
@@ -178,7 +172,7 @@ impl State {
         }
         let mut snapshot = v1::StateSnapshot::decode(&bytes[..bytes.len() - rest.len()]).map_err(|e| malformed("encoding", 0, e))?;
         // The outcomes of a newer release may look malformed.
-        check_feature_level(&snapshot)?;
+        check_snapshot(&snapshot)?;
         let mut recent = Recent::default();
         for position in 0.. {
             let Some(next) = rest.strip_prefix(&[RECENT_FIELD << 3 | LENGTH_DELIMITED]) else { break };
@@ -192,7 +186,7 @@ impl State {
 
     /// The snapshot's outcomes are added to `recent`.
     fn from_parts(recent: Recent, snapshot: v1::StateSnapshot) -> Result<Self, SnapshotError> {
-        check_feature_level(&snapshot)?;
+        check_snapshot(&snapshot)?;
         let mut state = Self { last_index: snapshot.last_index, cluster: snapshot.cluster.map(Arc::new), recent, ..Self::default() };
         state.next_vni = Vni::new(snapshot.next_vni).ok_or_else(|| malformed("next_vni", 0, "it does not fit into 24 bits"))?;
         state.last_vtep = convert::ipv4("last_vtep", &snapshot.last_vtep).map_err(|e| malformed("last_vtep", 0, e))?;
@@ -248,11 +242,6 @@ impl State {
         workloads.stacks = snapshot.stacks.into_iter().map(|saved| (saved.name.clone(), Arc::new(saved))).collect();
         Ok(state)
     }
-}
-
-fn check_feature_level(snapshot: &v1::StateSnapshot) -> Result<(), SnapshotError> {
-    let level = snapshot.cluster.as_ref().map_or(0, |cluster| cluster.feature_level);
-    if level > feature_level() { Err(SnapshotError::FeatureLevel { level }) } else { Ok(()) }
 }
 
 fn remember(recent: &mut Recent, position: usize, txn: v1::RecentTxn) -> Result<(), SnapshotError> {

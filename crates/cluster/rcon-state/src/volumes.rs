@@ -1,7 +1,6 @@
 //! Nodes' inventories of volumes, the copies that the cluster has recorded, and the claims of slots on them, with their indexes.
 
 mod identity;
-mod legacy;
 mod replications;
 
 use std::sync::Arc;
@@ -11,13 +10,13 @@ use imbl::{OrdMap, OrdSet};
 use rcon_proto::{
     convert::{self, Malformed},
     v1::{self, VolumeContent},
-    volumes::VOLUMES_LEVEL,
 };
 use rcon_types::NodeId;
 
 use crate::{
     State,
     index::{first, last},
+    migrate::Rule,
 };
 
 /// The named volumes that one node has reported.
@@ -119,7 +118,7 @@ impl Volumes {
         }
     }
 
-    /// None while nothing was ever stored, so that the snapshots of older feature levels stay as they are.
+    /// None while nothing was ever stored, as in the snapshots from before claims, whose digests must not change.
     pub(crate) fn snapshot(&self) -> Option<v1::VolumesSnapshot> {
         let inventory = |(node, inventory): (&NodeId, &Inventory)| v1::VolumeInventory {
             node_id: convert::id_bytes(*node),
@@ -163,8 +162,7 @@ impl State {
 
     /// The nodes that are able to report their volumes, and have not done so since they joined or the cluster was recovered or restored.
     pub fn nodes_without_inventory(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let is_able = |node: &v1::Node| node.description.as_ref().is_some_and(|description| description.feature_level >= VOLUMES_LEVEL);
-        self.nodes().filter(move |(id, node)| is_able(node) && self.current_inventory(*id).is_none()).map(|(id, _)| id)
+        self.nodes().filter(move |(id, node)| Rule::Claims.is_known_to(node) && self.current_inventory(*id).is_none()).map(|(id, _)| id)
     }
 
     /// A volume as its node has last reported it.

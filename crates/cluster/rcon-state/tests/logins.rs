@@ -1,13 +1,13 @@
 //! Which registry login a service has, as it is updated, rolled back and removed.
 
-use rcon_proto::{
-    services::SERVICE_LOGINS_LEVEL,
-    v1::{self, ServiceChange, op::Op},
-};
+use rcon_proto::v1::{self, ServiceChange, op::Op};
 use rcon_state::State;
 use rcon_types::{ServiceId, registry::ImageParts};
 
 use crate::operations::{World, id};
+
+/// The first format in which a login belongs to one service.
+const SERVICE_LOGINS_FORMAT: u32 = 6;
 
 fn spec(service: u8, image: &str) -> v1::ServiceSpec {
     let container = Some(v1::CreateContainerRequest { image: image.to_owned(), ..Default::default() });
@@ -44,14 +44,14 @@ fn world_at(level: u32) -> World {
     let mut world = World::new();
     let mut snapshot = world.state.snapshot();
     snapshot.cluster.as_mut().unwrap().feature_level = level;
-    snapshot.nodes[0].description.as_mut().unwrap().feature_level = SERVICE_LOGINS_LEVEL;
+    snapshot.nodes[0].description.as_mut().unwrap().feature_level = SERVICE_LOGINS_FORMAT;
     world.state = State::from_snapshot(snapshot).unwrap();
     world
 }
 
 #[test]
 fn a_login_serves_only_its_service_and_is_removed_with_it() {
-    let (mut world, image) = (world_at(SERVICE_LOGINS_LEVEL), "r.lan/app:1");
+    let (mut world, image) = (world_at(SERVICE_LOGINS_FORMAT), "r.lan/app:1");
     world.apply([create(1, image), login(1, image, "ann"), create(2, image), login(2, image, "bob"), create(3, image)]).unwrap();
     assert_eq!([1, 2, 3].map(|service| user(&world, service, image)), [Some("ann"), Some("bob"), None]);
     assert_eq!(State::from_snapshot(world.state.snapshot()).unwrap().snapshot().logins, world.state.snapshot().logins);
@@ -62,7 +62,7 @@ fn a_login_serves_only_its_service_and_is_removed_with_it() {
 
 #[test]
 fn a_login_follows_updates_within_its_registry_and_a_rollback_finds_the_one_it_had() {
-    let mut world = world_at(SERVICE_LOGINS_LEVEL);
+    let mut world = world_at(SERVICE_LOGINS_FORMAT);
     world.apply([create(1, "r.lan/ann/app:1"), login(1, "r.lan/ann/app:1", "ann")]).unwrap();
     change(&mut world, Some("r.lan/bob/app:2"));
     assert_eq!(user(&world, 1, "r.lan/bob/app:2"), Some("ann"));
@@ -79,14 +79,14 @@ fn a_login_follows_updates_within_its_registry_and_a_rollback_finds_the_one_it_h
 
 #[test]
 fn shared_logins_go_to_the_services_that_use_them_when_the_feature_level_rises() {
-    let mut world = world_at(SERVICE_LOGINS_LEVEL - 1);
+    let mut world = world_at(SERVICE_LOGINS_FORMAT - 1);
     let shared = |host: &str| Op::PutRegistryLogin(v1::RegistryLogin { host: host.into(), user: "ann".into(), ..Default::default() });
     world.apply([shared("r.lan"), shared("unused.lan"), create(1, "r.lan/old"), create(2, "busybox")]).unwrap();
     change(&mut world, Some("r.lan/new"));
     assert_eq!(user(&world, 1, "r.lan/new"), Some("ann"));
     assert!(world.state.snapshot().logins.iter().all(|login| login.service_id.is_empty()), "older managers have the same state");
 
-    let cluster = v1::Cluster { feature_level: SERVICE_LOGINS_LEVEL, ..world.state.cluster().unwrap().clone() };
+    let cluster = v1::Cluster { feature_level: SERVICE_LOGINS_FORMAT, ..world.state.cluster().unwrap().clone() };
     world.apply([Op::PutCluster(cluster)]).unwrap();
     world.apply([create(3, "r.lan/new")]).unwrap();
     let users = [(1, "r.lan/old"), (1, "r.lan/new"), (2, "busybox"), (3, "r.lan/new")].map(|(service, image)| user(&world, service, image));

@@ -1,8 +1,8 @@
 //! What single operations do, and the words in which they are refused.
 
 use bytes::Bytes;
-use rcon_proto::{convert, v1};
-use rcon_state::{ApplyError, State, limits::feature_level, rejected_failure};
+use rcon_proto::{convert, format::CURRENT, v1};
+use rcon_state::{ApplyError, State, rejected_failure};
 use rcon_types::{FailureKind, NetworkId, NodeId};
 use v1::op::Op;
 
@@ -24,7 +24,7 @@ fn cluster() -> v1::Cluster {
     v1::Cluster {
         id: id(7),
         epoch: 1,
-        feature_level: feature_level(),
+        feature_level: CURRENT,
         default_address_pools: prefix("10.0.0.0/8").into_iter().collect(),
         subnet_length: 24,
         ipv6_pool: prefix("fd00:1:2::/48"),
@@ -37,7 +37,7 @@ fn cluster() -> v1::Cluster {
 }
 
 pub fn node(n: u8) -> v1::Node {
-    let description = v1::NodeDescription { hostname: format!("h{n}"), feature_level: feature_level(), ..v1::NodeDescription::default() };
+    let description = v1::NodeDescription { hostname: format!("h{n}"), feature_level: CURRENT, ..v1::NodeDescription::default() };
     v1::Node {
         id: id(n),
         role: v1::Role::Manager.into(),
@@ -275,11 +275,11 @@ fn an_operation_that_is_not_known_stops_the_node_and_changes_nothing() {
     let txn = v1::Txn { id: id(9), ops: vec![v1::Op { op: None }], ..v1::Txn::default() };
     assert_eq!(world.state.apply(99, &txn), Err(ApplyError::UnknownOperation { index: 99, op: 0 }));
     assert_eq!(world.state.digest(), before);
-    let raised = v1::Cluster { feature_level: feature_level() + 1, ..cluster() };
+    let raised = v1::Cluster { feature_level: CURRENT + 1, ..cluster() };
     let failure = world.refuse(Op::PutCluster(raised.clone()));
     assert!(failure.message.contains("manager `h1` does not support"), "{failure}");
     // The managers claim to support it, but this binary does not.
-    let description = v1::NodeDescription { feature_level: feature_level() + 1, ..node(1).description.unwrap() };
+    let description = v1::NodeDescription { feature_level: CURRENT + 1, ..node(1).description.unwrap() };
     world.apply([Op::DescribeNode(v1::DescribeNode { node_id: id(1), description: Some(description) })]).unwrap();
     let txn = v1::Txn { id: id(9), ops: vec![v1::Op { op: Some(Op::PutCluster(raised)) }], ..v1::Txn::default() };
     assert!(matches!(world.state.apply(99, &txn), Err(ApplyError::FeatureLevel { .. })));

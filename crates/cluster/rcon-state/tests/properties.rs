@@ -11,11 +11,7 @@ use std::{
 use bytes::Bytes;
 use ipnet::IpNet;
 use proptest::prelude::*;
-use rcon_proto::{
-    Message, convert,
-    levels::{Replicated, without_newer},
-    v1,
-};
+use rcon_proto::{Message, convert, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 use sha2::{Digest, Sha256};
@@ -186,8 +182,7 @@ fn digest_of_whole_snapshot(state: &State) -> [u8; 32] {
             (rejected.message, rejected.hint) = Default::default();
         }
     }
-    let level = state.cluster().map_or(u32::MAX, |cluster| cluster.feature_level);
-    Sha256::digest(without_newer(Replicated::Snapshot, snapshot.encode_to_vec().into(), level).unwrap()).into()
+    Sha256::digest(snapshot.encode_to_vec()).into()
 }
 
 /// What must hold of every state.

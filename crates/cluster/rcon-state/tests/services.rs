@@ -281,7 +281,7 @@ fn a_slot_with_a_local_volume_stays_on_its_node_also_after_scaling_down() {
     let mut world = world();
     // Pins are what a cluster has below the feature level of claims.
     let mut snapshot = world.state.snapshot();
-    snapshot.cluster.as_mut().unwrap().feature_level = rcon_proto::volumes::VOLUMES_LEVEL - 1;
+    snapshot.cluster.as_mut().unwrap().feature_level = 5;
     world.state = State::from_snapshot(snapshot).unwrap();
     let source = Some(v1::mount::Source::Volume(v1::VolumeMount { name: "data".to_owned(), ..Default::default() }));
     world.run([create(1, spec("db", |task, _| task.container.as_mut().unwrap().mounts.push(v1::Mount { source, ..Default::default() })))]);

@@ -6,15 +6,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use rcon_proto::{
-    convert,
-    services::{INGRESS_NETWORK, TRAFFIC_LEVEL},
-    v1,
-};
+use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_types::{NetworkId, ServiceId, TemplateId};
 
 use super::Transition;
-use crate::error::Refusal;
+use crate::{error::Refusal, migrate::Rule};
 
 impl Transition {
     /// The addresses that `spec` asks for. A service keeps its VIPs on the networks that it stays on or returns to.
@@ -43,7 +39,7 @@ impl Transition {
 
     /// Adds to the addresses of the service's specification what its tasks still use of `earlier`, and notes the VIPs that are released.
     pub(super) fn keep_addresses_in_use(&self, id: ServiceId, service: &mut v1::Service, earlier: &[v1::ServiceAddress]) {
-        if !self.has_level(TRAFFIC_LEVEL) || service.addresses == earlier {
+        if !self.state.follows(Rule::Traffic) || service.addresses == earlier {
             return;
         }
         for template in self.templates_in_use(id) {
@@ -77,7 +73,7 @@ impl Transition {
 
     /// Takes from services what only the tasks used that have ended in this transaction.
     pub(super) fn release_unused_addresses(&mut self) {
-        if !self.has_level(TRAFFIC_LEVEL) {
+        if !self.state.follows(Rule::Traffic) {
             return;
         }
         for id in std::mem::take(&mut self.services_with_changed_tasks) {

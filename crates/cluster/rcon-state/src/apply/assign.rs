@@ -4,19 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_proto::{
     convert, devices,
-    services::{INGRESS_NETWORK, TRAFFIC_LEVEL, endpoint_id, host_ports, ports_conflict},
+    services::{INGRESS_NETWORK, endpoint_id, host_ports, ports_conflict},
     v1::{self, TaskState},
-    volumes::VOLUMES_LEVEL,
 };
 use rcon_types::{ContainerId, ContainerName, NetworkId, NodeId, TaskId, network_options::disables_ipv6};
 
 use super::{Halt, Transition, claim::Claimant};
-use crate::{
-    Slot,
-    index::EndpointIds,
-    limits::{NETWORK_OPTIONS_LEVEL, PLACEMENT_CHECK_LEVEL},
-    workloads::TaskIds,
-};
+use crate::{Slot, index::EndpointIds, migrate::Rule, workloads::TaskIds};
 
 impl Transition {
     pub(super) fn assign_task(&mut self, assign: &v1::AssignTask) -> Result<(), Halt> {
@@ -24,13 +18,13 @@ impl Transition {
         let Some(mut task) = self.state.task(id).filter(|task| task.state() == TaskState::Pending).cloned() else { return Ok(()) };
         let ids = TaskIds::of(&task)?;
         let Some(template) = self.state.workloads.templates.get(&ids.template).cloned() else { return Ok(()) };
-        let uses_claims = self.has_level(VOLUMES_LEVEL);
+        let uses_claims = self.state.follows(Rule::Claims);
         let needs_pin = !uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some();
         let pin = self.state.pin(ids.service, task.slot).filter(|_| needs_pin);
         if task.node().or(pin).is_some_and(|required| required != node) || !self.accepts(node, &template) {
             return Ok(());
         }
-        if self.state.feature_level() >= PLACEMENT_CHECK_LEVEL && !self.fits_beside_others(node, &task, &template) {
+        if self.state.follows(Rule::PlacementCheck) && !self.fits_beside_others(node, &task, &template) {
             return Ok(());
         }
         let Some(devices) = self.free_devices(node, &template) else { return Ok(()) };
@@ -47,7 +41,7 @@ impl Transition {
             Err(status) if task.status.as_ref().is_some_and(|old| old.error == status.error) => return Ok(()),
             Err(status) => return self.write_task(v1::Task { status: Some(*status), ..task }),
         };
-        let has_alias = self.has_level(TRAFFIC_LEVEL) && ContainerName::parse_long(&assign.hostname).is_ok();
+        let has_alias = self.state.follows(Rule::Traffic) && ContainerName::parse_long(&assign.hostname).is_ok();
         for mut endpoint in endpoints {
             endpoint.aliases.extend(has_alias.then(|| assign.hostname.clone()));
             let ids = EndpointIds::of(&endpoint)?;
@@ -68,7 +62,7 @@ impl Transition {
     fn accepts(&self, id: NodeId, template: &v1::Template) -> bool {
         let Some((node, description)) = self.state.node(id).and_then(|node| Some((node, node.description.as_ref()?))) else { return false };
         let is_active = matches!(node.availability(), v1::Availability::Active | v1::Availability::Unspecified);
-        if node.state() != v1::NodeState::Ready || !is_active || description.feature_level < template.node_level() {
+        if node.state() != v1::NodeState::Ready || !is_active || !Rule::needed_by(template).is_known_to(node) {
             return false;
         }
         let Some(wanted) = reservations(template) else { return true };
@@ -122,7 +116,7 @@ impl Transition {
         let Ok(id) = TaskId::from_slice(&task.id) else { return Ok(endpoints) };
         let security = template.task.as_ref().and_then(|task| task.container.as_ref()?.security.as_ref());
         let without_ipv6 =
-            self.has_level(NETWORK_OPTIONS_LEVEL) && security.is_some_and(|security| disables_ipv6(&security.sysctls, "all"));
+            self.state.follows(Rule::NetworkOptions) && security.is_some_and(|security| disables_ipv6(&security.sysctls, "all"));
         for network in template.network_ids.iter().filter_map(|network| NetworkId::from_slice(network).ok()) {
             let exists = network != INGRESS_NETWORK || self.ensure_ingress_network().is_ok();
             let Some(name) = self.state.network(network).filter(|_| exists).and_then(|n| n.spec.as_ref()).map(|spec| spec.name.clone())

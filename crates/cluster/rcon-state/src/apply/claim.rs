@@ -156,8 +156,8 @@ impl Transition {
 
     /// Stops the tasks that have a claim and are not known to have run. After a restore their slots may have run elsewhere.
     ///
-    /// The claims on a copy that is or was being moved, or may have been used, outlast that, so such a copy has to exist from now on. Below
-    /// feature level 6 there are no copies and tasks have no `volumes`, so it does nothing there.
+    /// The claims on a copy that is or was being moved, or may have been used, outlast that, so such a copy has to exist from now on. A
+    /// format without claims has no copies, and its tasks have no `volumes`, so it does nothing there.
     pub(super) fn stop_unstarted_tasks_with_claims(&mut self) -> Result<(), Halt> {
         let is_lasting = |claim: &v1::VolumeClaim| claim.started || self.users(claim).next().is_none();
         let keeps_claims =

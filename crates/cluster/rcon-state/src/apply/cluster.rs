@@ -3,29 +3,24 @@
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use rcon_proto::{convert, encryption::DEFAULT_ENCRYPTION_LEVEL, v1};
+use rcon_proto::{convert, v1};
 use rcon_types::{ClusterId, id};
 
-use super::{Done, Halt, Transition};
+use super::{Done, Transition};
 use crate::{
-    ApplyError, ObjectKey,
+    ObjectKey,
     error::Refusal,
-    limits::{IPV6_POOL_LENGTH, LONGEST_IPV4_SUBNET, MAX_ROOT_CERTIFICATES, SHORTEST_IPV4_SUBNET, feature_level},
-    validate,
+    limits::{IPV6_POOL_LENGTH, LONGEST_IPV4_SUBNET, MAX_ROOT_CERTIFICATES, SHORTEST_IPV4_SUBNET},
+    migrate, validate,
 };
 
 impl Transition {
-    /// Whether the cluster is at this feature level. Below it, entries are applied exactly as older managers do, refusals included.
-    pub(super) fn has_level(&self, level: u32) -> bool {
-        self.state.cluster().is_some_and(|cluster| cluster.feature_level >= level)
-    }
-
     pub(super) fn init_cluster(&mut self, cluster: &v1::Cluster) -> Done {
         if self.state.cluster.is_some() || !self.state.nodes.is_empty() {
             return Err(Refusal::already_exists("the cluster is already initialised").into());
         }
         check(cluster)?;
-        self.check_feature_level(cluster.feature_level)?;
+        self.check_format(cluster)?;
         self.initialised = true;
         Ok(self.write_cluster(cluster))
     }
@@ -36,7 +31,7 @@ impl Transition {
         if cluster.id != old.id || cluster.created_ms != old.created_ms || cluster.ipv6_pool != old.ipv6_pool {
             return Err(Refusal::invalid("the cluster's id, creation time and IPv6 pool cannot be changed").into());
         }
-        if cluster.epoch < old.epoch || cluster.feature_level < old.feature_level {
+        if cluster.epoch < old.epoch || migrate::lowers_format(&old, cluster) {
             return Err(Refusal::invalid("the cluster's epoch and feature level cannot decrease").into());
         }
         let (pool, old_pool) =
@@ -47,35 +42,14 @@ impl Transition {
         if let Some((subnet, _)) = self.state.index.overlapping(pool) {
             return Err(Refusal::in_use(format!("the VTEP pool {pool} overlaps with subnet {subnet}")).into());
         }
-        self.check_feature_level(cluster.feature_level)?;
+        self.check_format(cluster)?;
         if cluster.epoch > old.epoch {
             self.stop_unstarted_tasks_with_claims()?;
         }
-        let had_copy_ids = self.state.has_copy_ids();
-        // The setting of an older format does not tell "off" from "never set".
-        let is_upgrade = old.feature_level < DEFAULT_ENCRYPTION_LEVEL && cluster.feature_level >= DEFAULT_ENCRYPTION_LEVEL;
-        let written = self.write_cluster(&v1::Cluster { encrypt_overlays: cluster.encrypt_overlays || is_upgrade, ..cluster.clone() });
-        if self.state.has_copy_ids() && !had_copy_ids {
-            self.issue_copy_ids();
-        }
-        Ok(written)
+        Ok(self.write_and_migrate(cluster))
     }
 
-    /// A level that a manager does not support is refused; one that they all claim but this binary does not have stops it.
-    fn check_feature_level(&self, level: u32) -> Result<(), Halt> {
-        let behind = self.state.managers().find(|(_, node)| node.description.as_ref().is_none_or(|d| d.feature_level < level));
-        if let Some((_, node)) = behind {
-            let hostname = node.description.as_ref().map_or("", |d| d.hostname.as_str());
-            let refusal = Refusal::invalid(format!("manager `{hostname}` does not support feature level {level}"));
-            return Err(refusal.hint("upgrade rcond on every manager first").into());
-        }
-        if level > feature_level() {
-            return Err(Halt::Stop(ApplyError::FeatureLevel { index: self.index, level }));
-        }
-        Ok(())
-    }
-
-    fn write_cluster(&mut self, cluster: &v1::Cluster) -> v1::written::Object {
+    pub(crate) fn write_cluster(&mut self, cluster: &v1::Cluster) -> v1::written::Object {
         let cluster = v1::Cluster { version: self.index, ..cluster.clone() };
         self.state.cluster = Some(Arc::new(cluster.clone()));
         self.dirty.keys.insert(ObjectKey::Cluster);

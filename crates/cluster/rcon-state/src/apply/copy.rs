@@ -8,15 +8,8 @@ use super::Transition;
 use crate::CopyState;
 
 impl Transition {
-    /// Migrates the records of feature level 6. Each node stores its ids after its next report, so no task restarts.
-    pub(super) fn issue_copy_ids(&mut self) {
-        for copy in self.state.all_volume_copies().map(|(_, copy)| self.observed(copy.clone())).collect::<Vec<_>>() {
-            self.store_copy(copy);
-        }
-    }
-
     /// The record with what its node last reported of it, and with an id.
-    pub(super) fn observed(&self, mut copy: v1::VolumeCopy) -> v1::VolumeCopy {
+    pub(crate) fn observed(&self, mut copy: v1::VolumeCopy) -> v1::VolumeCopy {
         let state = &self.state;
         let reported = copy.node().and_then(|node| Some((node, state.reported_volume(&copy.name, node)?)));
         if !state.has_copy_ids() || CopyState::of(&copy) == CopyState::Incoming {
@@ -130,7 +123,7 @@ impl Transition {
         self.decide_again(self.claimants(&old.name, node).collect());
     }
 
-    fn store_copy(&mut self, copy: v1::VolumeCopy) {
+    pub(crate) fn store_copy(&mut self, copy: v1::VolumeCopy) {
         if let Some(node) = copy.node() {
             self.volumes_mut().write_copy(&copy.name.clone(), node, Some(copy));
         }

@@ -8,19 +8,12 @@ use rcon_proto::{convert, v1};
 use rcon_types::{EndpointId, MacAddr, NetworkId};
 
 use super::{Done, Transition, removed};
-use crate::{
-    ObjectKey,
-    allocate::AddressSpace,
-    error::Refusal,
-    index::EndpointIds,
-    limits::{ADDRESSING_LEVEL, NAMES_LEVEL},
-    validate,
-};
+use crate::{ObjectKey, allocate::AddressSpace, error::Refusal, index::EndpointIds, migrate::Rule, validate};
 
 impl Transition {
     pub(super) fn create_endpoint(&mut self, endpoint: &v1::Endpoint) -> Done {
         let ids = EndpointIds::of(endpoint)?;
-        validate::endpoint_names(endpoint, self.has_level(NAMES_LEVEL))?;
+        validate::endpoint_names(endpoint, self.state.follows(Rule::Names))?;
         let network = self.state.networks.get(&ids.network).cloned();
         let network = network.ok_or_else(|| Refusal::not_found(format!("there is no network {}", ids.network)))?;
         if !self.state.nodes.contains_key(&ids.node) {
@@ -41,7 +34,7 @@ impl Transition {
         let derived = MacAddr::for_ip(first);
         let mac = if endpoint.mac.is_empty() { self.next_mac(ids.network, first) } else { convert::mac("endpoint.mac", &endpoint.mac)? };
         if !endpoint.mac.is_empty() && mac != derived {
-            if !self.has_level(ADDRESSING_LEVEL) {
+            if !self.state.follows(Rule::Addressing) {
                 let refusal = Refusal::invalid("the MAC address on an overlay network is derived from the IP address");
                 return Err(refusal.hint(format!("leave it out; here it is {derived}")).into());
             }
@@ -86,7 +79,7 @@ impl Transition {
 
     fn check_name(&self, id: NetworkId, network: &v1::Network, endpoint: &v1::Endpoint) -> Result<(), Refusal> {
         let name = &endpoint.name;
-        let conflicts = |other: &&v1::Endpoint| other.node_id == endpoint.node_id || !self.has_level(NAMES_LEVEL);
+        let conflicts = |other: &&v1::Endpoint| other.node_id == endpoint.node_id || !self.state.follows(Rule::Names);
         let Some(other) = self.state.index.named(id, name).filter_map(|other| self.state.endpoint(other)).find(conflicts) else {
             return Ok(());
         };
@@ -132,7 +125,7 @@ impl Transition {
                 None => Ok(None),
             };
         };
-        let reserved = network.subnets.iter().flat_map(|subnet| subnet.reserved.values()).filter(|_| self.has_level(ADDRESSING_LEVEL));
+        let reserved = network.subnets.iter().flat_map(|subnet| subnet.reserved.values()).filter(|_| self.state.follows(Rule::Addressing));
         let reserved: BTreeSet<IpAddr> = reserved.filter_map(|address| convert::ip("reserved", address).ok().flatten()).collect();
         let is_vip = |address| self.state.workloads.index.vips.contains(&(id, address));
         let is_taken = |address| reserved.contains(&address) || is_vip(address) || self.state.endpoint_by_address(id, address).is_some();

@@ -1,17 +1,12 @@
 //! Stores registry logins, and keeps those of a service in step with its images.
 
-use std::{collections::BTreeSet, mem::take};
+use std::collections::BTreeSet;
 
-use rcon_proto::{Message, convert, services::SERVICE_LOGINS_LEVEL, v1};
+use rcon_proto::{Message, convert, v1};
 use rcon_types::{ServiceId, registry::ImageParts};
 
 use super::{Halt, Transition};
-use crate::{
-    error::Refusal,
-    limits::{MAX_LOGIN_BYTES, MAX_LOGINS},
-    logins::is_for,
-    validate,
-};
+use crate::{error::Refusal, limits::MAX_LOGIN_BYTES, logins::is_for, validate};
 
 impl Transition {
     pub(super) fn put_registry_login(&mut self, login: &v1::RegistryLogin) -> Result<(), Halt> {
@@ -19,12 +14,12 @@ impl Transition {
         if login.host.is_empty() || login.encoded_len() > MAX_LOGIN_BYTES {
             return Err(Refusal::invalid(format!("a registry login needs a host, and has at most {MAX_LOGIN_BYTES} bytes")).into());
         }
-        self.state.workloads.logins.put(login.clone())?;
-        if !login.service_id.is_empty() {
-            self.remove_unused_logins(convert::id("login.service_id", &login.service_id)?);
-        } else if self.state.workloads.logins.shared.len() > MAX_LOGINS {
-            return Err(Refusal::exhausted(format!("a cluster keeps logins for at most {MAX_LOGINS} registries")).into());
+        if login.service_id.is_empty() {
+            return self.put_shared_login(login);
         }
+        let service = convert::id("login.service_id", &login.service_id)?;
+        self.state.workloads.logins.put_own(service, login.clone());
+        self.remove_unused_logins(service);
         Ok(())
     }
 
@@ -41,23 +36,8 @@ impl Transition {
         self.remove_unused_logins(id);
     }
 
-    /// Once the cluster has the feature level, gives each service a copy of the shared logins that it uses, and removes the shared ones.
-    pub(super) fn migrate_logins(&mut self) {
-        if self.state.workloads.logins.shared.is_empty() || !self.has_level(SERVICE_LOGINS_LEVEL) {
-            return;
-        }
-        let shared = take(&mut self.state.workloads.logins.shared);
-        for id in self.state.services().map(|(id, _)| id).collect::<Vec<_>>() {
-            for image in self.images_in_use(id) {
-                if let Some(login) = shared.get(ImageParts::of(&image).host) {
-                    self.copy_login(login, id, &image);
-                }
-            }
-        }
-    }
-
     /// Gives a service a login for an image of the same registry, unless it has one.
-    pub(super) fn copy_login(&mut self, login: &v1::RegistryLogin, id: ServiceId, image: &str) {
+    pub(crate) fn copy_login(&mut self, login: &v1::RegistryLogin, id: ServiceId, image: &str) {
         let (logins, parts) = (&mut self.state.workloads.logins, ImageParts::of(image));
         if parts.host == login.host && logins.own(id, image).is_none() {
             logins.put_own(
@@ -79,7 +59,7 @@ impl Transition {
     }
 
     /// The images of a service's two specifications and of its unfinished tasks; none once it is removed.
-    fn images_in_use(&self, id: ServiceId) -> BTreeSet<String> {
+    pub(crate) fn images_in_use(&self, id: ServiceId) -> BTreeSet<String> {
         let Some(service) = self.state.service(id) else { return BTreeSet::new() };
         let specified = service.spec.iter().chain(&service.previous_spec).map(|spec| spec.task.as_ref());
         let active = self.state.tasks_of_service(id).filter(|(_, task)| task.is_active());

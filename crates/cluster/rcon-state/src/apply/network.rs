@@ -12,9 +12,10 @@ use crate::{
     allocate::{self, AddressSpace},
     error::Refusal,
     limits::{
-        ADDRESSING_LEVEL, IPV6_SUBNET_LENGTH, LONGEST_IPV4_SUBNET, LONGEST_IPV6_SUBNET, MAX_MTU, MAX_RESERVED, MAX_SUBNETS, MIN_MTU,
-        NETWORK_OPTIONS_LEVEL, SHORTEST_IPV4_SUBNET, SHORTEST_IPV6_SUBNET,
+        IPV6_SUBNET_LENGTH, LONGEST_IPV4_SUBNET, LONGEST_IPV6_SUBNET, MAX_MTU, MAX_RESERVED, MAX_SUBNETS, MIN_MTU, SHORTEST_IPV4_SUBNET,
+        SHORTEST_IPV6_SUBNET,
     },
+    migrate::Rule,
     validate,
     workloads::service_name,
 };
@@ -53,7 +54,7 @@ impl Transition {
     /// The VNI that `spec` requests if that is free, else the next free one. A request that is not met is removed.
     fn choose_vni(&mut self, spec: &mut v1::NetworkSpec) -> Result<Vni, Refusal> {
         let in_use = |vni: Vni| self.state.index.vnis.contains_key(&vni.get());
-        if self.has_level(NETWORK_OPTIONS_LEVEL) {
+        if self.state.follows(Rule::NetworkOptions) {
             let requested = spec.options.get(VXLAN_ID).and_then(|text| Vni::new(text.parse().ok()?));
             if let Some(vni) = requested.filter(|vni| *vni > Vni::MESH && !in_use(*vni)) {
                 return Ok(vni);
@@ -135,8 +136,8 @@ impl Transition {
 
     /// The subnets of a new network: those asked for, and allocated ones for the families that are missing.
     fn subnets(&self, cluster: &v1::Cluster, spec: &v1::NetworkSpec) -> Result<Vec<v1::Subnet>, Refusal> {
-        let has_level = self.has_level(ADDRESSING_LEVEL);
-        if has_level && (spec.subnets.len() > MAX_SUBNETS || spec.subnets.iter().any(|subnet| subnet.reserved.len() > MAX_RESERVED)) {
+        let has_addressing = self.state.follows(Rule::Addressing);
+        if has_addressing && (spec.subnets.len() > MAX_SUBNETS || spec.subnets.iter().any(|subnet| subnet.reserved.len() > MAX_RESERVED)) {
             return Err(Refusal::invalid(format!(
                 "a network has at most {MAX_SUBNETS} subnets, each with {MAX_RESERVED} auxiliary addresses"
             )));
@@ -144,13 +145,13 @@ impl Transition {
         let mut subnets: Vec<(IpNet, v1::Subnet)> = Vec::new();
         for wire in &spec.subnets {
             let (prefix, subnet) = check_subnet(wire)?;
-            if !has_level && subnets.iter().any(|(other, _)| other.addr().is_ipv4() == prefix.addr().is_ipv4()) {
+            if !has_addressing && subnets.iter().any(|(other, _)| other.addr().is_ipv4() == prefix.addr().is_ipv4()) {
                 return Err(Refusal::invalid("a network has at most one IPv4 and one IPv6 subnet"));
             }
             if let Some((other, _)) = subnets.iter().find(|(other, _)| validate::overlap(*other, prefix)) {
                 return Err(Refusal::invalid(format!("subnet {prefix} overlaps with {other} of the same network")));
             }
-            for address in wire.reserved.values().filter(|_| has_level) {
+            for address in wire.reserved.values().filter(|_| has_addressing) {
                 let address = convert::ip("reserved", address)?.ok_or_else(|| Refusal::invalid("an auxiliary address is empty"))?;
                 validate::within("auxiliary address", address, prefix)?;
             }
@@ -190,7 +191,8 @@ impl Transition {
 
     fn allocate_subnet(&self, cluster: &v1::Cluster, ipv4: bool) -> Result<IpNet, Refusal> {
         let taken = |candidate| self.state.index.overlapping(candidate).map(|(net, _)| net);
-        let described = self.state.nodes().filter(|_| self.has_level(ADDRESSING_LEVEL)).filter_map(|(_, node)| node.description.as_ref());
+        let described =
+            self.state.nodes().filter(|_| self.state.follows(Rule::Addressing)).filter_map(|(_, node)| node.description.as_ref());
         let hosts: Vec<IpNet> = described.filter_map(|node| Some(convert::ip("data_address", &node.data_address).ok()??.into())).collect();
         // A subnet with hosts in it would hide them, and their LAN, from its containers: those are given out last.
         let hiding = |candidate: IpNet| taken(candidate).or_else(|| hosts.iter().copied().find(|host| candidate.contains(host)));

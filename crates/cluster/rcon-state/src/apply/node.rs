@@ -2,18 +2,11 @@
 
 use std::sync::Arc;
 
-use rcon_proto::{convert, services::SERVICES_LEVEL, v1};
+use rcon_proto::{convert, v1};
 use rcon_types::NodeId;
 
 use super::{Done, Transition, removed};
-use crate::{
-    ObjectKey,
-    allocate::AddressSpace,
-    error::Refusal,
-    index::EndpointIds,
-    limits::{FIRST_RAFT_ID, MANAGERS_KNOW_THE_LEVEL},
-    validate,
-};
+use crate::{ObjectKey, allocate::AddressSpace, error::Refusal, index::EndpointIds, limits::FIRST_RAFT_ID, migrate::Rule, validate};
 
 impl Transition {
     pub(super) fn create_node(&mut self, node: &v1::Node) -> Done {
@@ -113,7 +106,8 @@ impl Transition {
         if !matches!(set.state(), v1::NodeState::Ready | v1::NodeState::Down) {
             return Err(Refusal::invalid("a node's state must be ready or down").into());
         }
-        let state_changed_ms = if node.state != set.state && self.has_level(SERVICES_LEVEL) { self.time_ms } else { node.state_changed_ms };
+        let state_changed_ms =
+            if node.state != set.state && self.state.follows(Rule::Services) { self.time_ms } else { node.state_changed_ms };
         Ok(self
             .write_node(id, v1::Node { state: set.state, state_message: set.message.clone(), state_changed_ms, ..node.as_ref().clone() }))
     }
@@ -124,12 +118,8 @@ impl Transition {
         if node.role() != v1::Role::Manager {
             return Err(Refusal::invalid(format!("node `{}` is a worker", hostname(&node))).hint("promote it first").into());
         }
-        let level = self.cluster()?.feature_level;
-        let knows = node.description.as_ref().map_or(0, |description| description.feature_level);
-        if level >= MANAGERS_KNOW_THE_LEVEL && knows < level {
-            let refusal = Refusal::invalid(format!("node `{}` supports feature level {knows}, the cluster is at {level}", hostname(&node)));
-            return Err(refusal.hint("upgrade rcond on that node first").into());
-        }
+        self.cluster()?;
+        self.check_manager_format(&node)?;
         let raft_id = if self.initialised { FIRST_RAFT_ID } else { self.index };
         if self.state.node_by_raft_id(raft_id).is_some_and(|other| other != id) {
             return Err(Refusal::conflict("one Raft id can be reserved in a transaction").into());

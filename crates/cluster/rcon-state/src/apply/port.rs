@@ -11,11 +11,9 @@ use crate::{
     error::Refusal,
     index::{first, last},
     limits::AUTOMATIC_PORTS,
+    migrate::Rule,
     workloads::service_name,
 };
-
-/// The feature level from which a port that a service begins to publish obeys the firewalls of the nodes.
-const FIREWALL_LEVEL: u32 = 8;
 
 impl Transition {
     /// The ports of a specification, with the automatic ones of the mesh filled in. An update keeps the numbers that they had.
@@ -33,7 +31,7 @@ impl Transition {
             }
             own.insert(port.published, port);
         }
-        let cluster = self.state.cluster().filter(|_| self.has_level(rcon_proto::services::TRAFFIC_LEVEL));
+        let cluster = self.state.cluster().filter(|_| self.state.follows(Rule::Traffic));
         let of_cluster = cluster.map_or([0; 2], |cluster| [cluster.data_path_port, cluster.encrypted_port]);
         let mut candidates = Candidates::new(self.state.service(id).map_or(&[][..], |service| &service.ports));
         let allocate = |port: &'a v1::ServicePort| -> Result<v1::ServicePort, Refusal> {
@@ -59,7 +57,7 @@ impl Transition {
     pub(super) fn firewalled_ports(&self, old: &v1::Service, ports: &[v1::ServicePort]) -> Vec<v1::ServicePort> {
         let firewalled: BTreeSet<_> = old.firewalled_ports.iter().map(binding).collect();
         let exempt: BTreeSet<_> = old.ports.iter().map(binding).filter(|port| !firewalled.contains(port)).collect();
-        ports.iter().filter(|port| self.has_level(FIREWALL_LEVEL) && !exempt.contains(&binding(port))).cloned().collect()
+        ports.iter().filter(|port| self.state.follows(Rule::Firewalls) && !exempt.contains(&binding(port))).cloned().collect()
     }
 }
 

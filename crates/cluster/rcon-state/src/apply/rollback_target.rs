@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
-    listening::{LISTENING_LEVEL, MAX_LISTED_PORTS},
+    listening::MAX_LISTED_PORTS,
     services::MAX_RESTART_DELAY_MS,
     v1::{self, ServiceChange},
 };
 use rcon_types::ServiceId;
 
 use super::Transition;
-use crate::has_unconfirmed_routes;
+use crate::{has_unconfirmed_routes, migrate::Rule};
 
 impl Transition {
     /// Whether an update to `new` leaves the previous specification alone, because the current one is not known to work.
@@ -22,7 +22,7 @@ impl Transition {
     ///
     /// An update to closed ports converges, so its status does not show that it has taken the site down.
     pub(super) fn routes_unconfirmed_ms(&self, id: ServiceId, service: &v1::Service) -> u64 {
-        let Some(spec) = service.spec.as_ref().filter(|_| self.state.feature_level() >= LISTENING_LEVEL) else { return 0 };
+        let Some(spec) = service.spec.as_ref().filter(|_| self.state.follows(Rule::Listening)) else { return 0 };
         let ports = routed_ports(spec);
         let is_moved = || service.previous_spec.as_ref().is_some_and(|previous| !routed_ports(previous).is_subset(&ports));
         let since_ms = match service.change() {
@@ -51,8 +51,8 @@ impl Transition {
         let may_listen =
             |report: &v1::ListeningPorts| report.ports.len() == MAX_LISTED_PORTS || report.ports.iter().any(|port| ports.contains(port));
         let is_first_run = task.status.as_ref().is_some_and(|status| status.local_restarts == 0);
-        let description = task.node().and_then(|node| self.state.node(node)?.description.as_ref());
-        let is_on_older_node = description.is_some_and(|description| description.feature_level < LISTENING_LEVEL);
+        let node = task.node().and_then(|node| self.state.node(node));
+        let is_on_older_node = node.is_some_and(|node| node.description.is_some() && !Rule::Listening.is_known_to(node));
         task.is_serving() && task.listening().map_or(is_first_run || is_on_older_node, may_listen)
     }
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use rcon_proto::{
     Message, convert,
-    services::{INGRESS_NETWORK, INGRESS_SUBNET, SAFE_UPDATES_LEVEL},
+    services::{INGRESS_NETWORK, INGRESS_SUBNET},
     v1::{self, ServiceChange, TaskState},
 };
-use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
+use rcon_types::{NetworkId, ServiceId, TaskId, TemplateId};
 use sha2::{Digest, Sha256};
 
 use super::{Halt, Transition};
@@ -15,6 +15,7 @@ use crate::{
     ObjectKey,
     error::Refusal,
     index::{first, last},
+    migrate::Rule,
     secrets::references,
     validate,
     workloads::service_name,
@@ -51,7 +52,7 @@ impl Transition {
         }
         let (spec, previous_spec) = match update.change() {
             ServiceChange::Update
-                if self.state.feature_level() >= SAFE_UPDATES_LEVEL
+                if self.state.follows(Rule::SafeUpdates)
                     && (update.keep_previous_spec || self.keeps_rollback_target(&old, update.spec.as_ref())) =>
             {
                 (update.spec.clone(), old.previous_spec.clone())
@@ -110,29 +111,6 @@ impl Transition {
         self.unpin_all(id);
         let tasks: Vec<TaskId> = self.state.tasks_of_service(id).map(|(task, _)| task).collect();
         tasks.into_iter().try_for_each(|task| self.advance_desired_state(task, TaskState::Remove))
-    }
-
-    pub(super) fn pin_slot(&mut self, pin: &v1::SlotPin) -> Result<(), Halt> {
-        let service: ServiceId = convert::id("service_id", &pin.service_id)?;
-        if self.state.service(service).is_none() {
-            return Ok(());
-        }
-        if pin.node_id.is_empty() {
-            self.state.workloads.pins.remove(&(service, pin.slot));
-        } else {
-            let node: NodeId = convert::id("node_id", &pin.node_id)?;
-            self.state.workloads.pins.insert((service, pin.slot), node);
-        }
-        self.pins_changed(service);
-        Ok(())
-    }
-
-    /// Gives the service a new version: the leader then decides about all its slots again.
-    pub(super) fn pins_changed(&mut self, id: ServiceId) {
-        if let Some(service) = self.state.service(id).cloned() {
-            let status = service.status.clone();
-            self.write_status(id, service, status);
-        }
     }
 
     /// Removes a template that neither its service nor a task refers to.
@@ -250,27 +228,8 @@ impl Transition {
     }
 
     /// No node is told of a service's status.
-    pub(super) fn write_status(&mut self, id: ServiceId, old: v1::Service, status: Option<v1::ServiceStatus>) {
+    pub(crate) fn write_status(&mut self, id: ServiceId, old: v1::Service, status: Option<v1::ServiceStatus>) {
         self.state.workloads.services.insert(id, Arc::new(v1::Service { version: self.index, status, ..old }));
         self.dirty.keys.insert(ObjectKey::Service(id));
-    }
-
-    /// The leader's first plan after an upgrade replaces pins by claims on the volumes that their service names. A change that takes
-    /// one of those names away has to come after it, and managers retry a conflict.
-    fn check_pins_migrated(&self, id: ServiceId, next: Option<&v1::ServiceSpec>) -> Result<(), Refusal> {
-        let has_pins = self.state.has_copy_ids() && self.state.pins(id).next().is_some();
-        let Some(spec) = self.state.service(id).filter(|_| has_pins).and_then(|service| service.spec.as_ref()) else { return Ok(()) };
-        let kept: Vec<_> = next.into_iter().flat_map(|next| &next.task).flat_map(v1::TaskSpec::local_volumes).collect();
-        if spec.task.iter().flat_map(v1::TaskSpec::local_volumes).all(|name| kept.contains(&name)) {
-            return Ok(());
-        }
-        let message = format!("the cluster was upgraded, and is still recording the volumes of service `{}`", spec.name);
-        Err(Refusal::conflict(message).hint("try again"))
-    }
-
-    fn unpin_all(&mut self, id: ServiceId) {
-        for (slot, _) in self.state.pins(id).collect::<Vec<_>>() {
-            self.state.workloads.pins.remove(&(id, slot));
-        }
     }
 }

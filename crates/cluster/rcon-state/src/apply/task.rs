@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     convert,
-    services::{DEFAULT_TASK_HISTORY, SAFE_UPDATES_LEVEL, endpoint_id},
+    services::{DEFAULT_TASK_HISTORY, endpoint_id},
     v1::{self, TaskState},
 };
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId};
@@ -15,6 +15,7 @@ use crate::{
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_SERVICE_PORTS, MAX_STATUS_TEXT},
+    migrate::Rule,
     workloads::TaskIds,
 };
 
@@ -35,7 +36,7 @@ impl Transition {
         if asked.sequence != newest + 1 || lost_node || self.state.task(id).is_some() {
             return Ok(());
         }
-        let names_template = !asked.template_id.is_empty() && self.state.feature_level() >= SAFE_UPDATES_LEVEL;
+        let names_template = !asked.template_id.is_empty() && self.state.follows(Rule::SafeUpdates);
         if names_template && self.state.template_of(asked).is_none_or(|template| template.service_id != service.id) {
             return Ok(());
         }
@@ -204,16 +205,6 @@ impl Transition {
         self.dirty.keys.insert(ObjectKey::Task(ids.task));
         self.state.workloads.write_task(ids, None);
         self.collect_template(ids.service, ids.template);
-        Ok(())
-    }
-
-    /// A rejected task has left no data, so the pin that it made need not keep its slot on a node that cannot run it.
-    fn unpin_unused(&mut self, task: &v1::Task) -> Result<(), Halt> {
-        if task.pinned_slot {
-            let service = TaskIds::of(task)?.service;
-            self.state.workloads.pins.remove(&(service, task.slot));
-            self.pins_changed(service);
-        }
         Ok(())
     }
 }

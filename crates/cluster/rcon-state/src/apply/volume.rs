@@ -7,7 +7,7 @@ use rcon_proto::{
     v1::{self, NodeState, VolumeContent},
     volumes::MAX_REPORTED_VOLUMES,
 };
-use rcon_types::{NodeId, ServiceId, VolumeName};
+use rcon_types::{NodeId, VolumeName};
 
 use super::{Halt, Transition};
 use crate::{
@@ -64,17 +64,7 @@ impl Transition {
     }
 
     pub(super) fn edit_volumes(&mut self, edit: &v1::EditVolumes) -> Result<(), Halt> {
-        let mut pins: Vec<(ServiceId, u64)> = Vec::new();
-        for pin in &edit.migrated_pins {
-            let service = convert::id("pin.service_id", &pin.service_id)?;
-            if self.state.pin(service, pin.slot) != Some(convert::id("pin.node_id", &pin.node_id)?) {
-                return Ok(());
-            }
-            pins.push((service, pin.slot));
-        }
-        for pin in &pins {
-            self.state.workloads.pins.remove(pin);
-        }
+        let Some(unpinned) = self.remove_migrated_pins(&edit.migrated_pins)? else { return Ok(()) };
         self.dirty.keys.insert(ObjectKey::Volumes);
         edit.removed_claims.iter().for_each(|claim| self.volumes_mut().remove_claim(claim));
         for copy in &edit.removed_copies {
@@ -115,7 +105,7 @@ impl Transition {
             );
         }
         self.decide_again(services);
-        pins.iter().map(|(service, _)| *service).collect::<BTreeSet<_>>().into_iter().for_each(|service| self.pins_changed(service));
+        unpinned.into_iter().for_each(|service| self.pins_changed(service));
         Ok(())
     }
 
@@ -165,7 +155,8 @@ impl Transition {
                 !nodes.flat_map(|other| state.claims_on(name, other)).any(|claim| claim.slot == used.slot && !used.is_later_than(claim))
                     && !others().flat_map(|there| &there.uses).any(|later| later.slot == used.slot && later.is_later_than(*used))
             };
-            // A slot that has gone on with other files since the restore leaves those only by `adopt`. Level 6 has no `had_files`.
+            // A slot that has gone on with other files since the restore leaves those only by `adopt`.
+            // A copy from before ids has no `had_files`.
             let has_gone_on = |used: &v1::VolumeUse| {
                 let claim = state.volume_claim(&used.service, used.slot, name).filter(|claim| claim.epoch == state.epoch());
                 claim.and_then(|claim| state.volume_copy(name, claim.node()?)).is_some_and(|copy| copy.had_files)

@@ -1,14 +1,11 @@
 //! What state a copy is in, whether a node's volume is that copy, and which of two claims is the later one.
 //!
-//! The state machine issues an id for each copy and a generation for each claim, and nodes store both with the files. `legacy` answers
+//! The state machine issues an id for each copy and a generation for each claim, and nodes store both with the files. `migrate` answers
 //! for the copies whose node has stored no id.
 
 use std::cmp::Ordering;
 
-use rcon_proto::{
-    v1::{self, VolumeContent, VolumeCopyState},
-    volumes::COPY_IDS_LEVEL,
-};
+use rcon_proto::v1::{self, VolumeContent, VolumeCopyState};
 use rcon_types::NodeId;
 
 use crate::{
@@ -16,7 +13,7 @@ use crate::{
     index::{first, last},
 };
 
-/// The state of a recorded copy. The record spreads it over several fields, which managers of feature level 6 read too.
+/// The state of a recorded copy. The record spreads it over several fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CopyState {
     /// Slots have claimed it, and none is known to have started with it. Its node may create it.
@@ -50,7 +47,7 @@ impl CopyState {
 
 /// A claim, as the cluster or a node has stored it.
 pub trait Claimed {
-    /// Its generation, and the time that stands in for that at feature level 6.
+    /// Its generation, and the time that stands in for that in a claim without one.
     fn generation(&self) -> (Option<v1::ClaimGeneration>, u64);
 
     /// The order in which the two were made.
@@ -105,12 +102,6 @@ impl State {
         volume.has_files() || (volume.has_data() && !(self.has_copy_ids() && volume.uses.is_empty()))
     }
 
-    /// Whether the cluster issues ids for copies.
-    #[must_use]
-    pub fn has_copy_ids(&self) -> bool {
-        self.feature_level() >= COPY_IDS_LEVEL
-    }
-
     /// The ids that a node has yet to store, with the names of their volumes.
     pub fn unstored_copy_ids(&self, node: NodeId) -> impl Iterator<Item = (&str, v1::CopyIdentity)> {
         self.volume_copies_on(node).filter(move |copy| copy.id != copy.stored_id && self.stores_copy_ids(node)).filter_map(move |copy| {
@@ -138,9 +129,5 @@ impl State {
         nodes.map(|(.., node)| *node).filter(move |node| {
             self.volume_copy(&copy.name, *node).is_none() && self.node(*node).is_some_and(|node| node.state() == v1::NodeState::Ready)
         })
-    }
-
-    pub(crate) fn stores_copy_ids(&self, node: NodeId) -> bool {
-        self.node(node).and_then(|node| node.description.as_ref()).is_some_and(|description| description.feature_level >= COPY_IDS_LEVEL)
     }
 }

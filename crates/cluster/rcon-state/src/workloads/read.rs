@@ -13,12 +13,6 @@ use crate::{
 };
 
 impl State {
-    /// The cluster's feature level; 0 before it is initialised.
-    #[must_use]
-    pub fn feature_level(&self) -> u32 {
-        self.cluster().map_or(0, |cluster| cluster.feature_level)
-    }
-
     /// A service.
     #[must_use]
     pub fn service(&self, id: ServiceId) -> Option<&v1::Service> {
@@ -132,22 +126,6 @@ impl State {
     /// The tasks that get no more traffic and wait for permission to stop, in order of their ids.
     pub fn withdrawn_tasks(&self) -> impl Iterator<Item = (TaskId, &v1::Task)> {
         self.workloads.index.withdrawn.iter().filter_map(|id| self.keyed_task(*id))
-    }
-
-    /// The node that has the local volumes of a slot.
-    #[must_use]
-    pub fn pin(&self, service: ServiceId, slot: u64) -> Option<NodeId> {
-        self.workloads.pins.get(&(service, slot)).copied()
-    }
-
-    /// The pinned slots of a service, with their nodes.
-    pub fn pins(&self, service: ServiceId) -> impl Iterator<Item = (u64, NodeId)> + '_ {
-        self.workloads.pins.range((service, 0)..=(service, u64::MAX)).map(|((_, slot), node)| (*slot, *node))
-    }
-
-    /// All pinned slots, by service. From feature level 6 on, the leader replaces them by claims.
-    pub fn all_pins(&self) -> impl Iterator<Item = (ServiceId, u64, NodeId)> + '_ {
-        self.workloads.pins.iter().map(|((service, slot), node)| (*service, *slot, *node))
     }
 
     fn tasks_of_slots(&self, service: ServiceId, from: Slot, to: Slot) -> impl DoubleEndedIterator<Item = (TaskId, &v1::Task)> {

@@ -7,13 +7,14 @@ use proptest::prelude::*;
 use rcon_proto::{
     secrets::SecretId,
     v1::{self, ServiceChange, TaskState, op::Op},
-    volumes::VOLUMES_LEVEL,
 };
 use rcon_state::{Slot, State};
 use rcon_types::{NodeId, ServiceId};
 
 use super::{id, node};
 
+/// The first format with claims instead of pins.
+pub const CLAIMS_FORMAT: u32 = 6;
 pub const VOLUMES: [&str; 3] = ["data", "wal", "logs"];
 const NODES: u8 = 5;
 
@@ -111,7 +112,7 @@ pub fn command() -> impl Strategy<Value = Command> {
 
 pub fn ready_node(number: u8) -> v1::Node {
     let mut node = v1::Node { role: v1::Role::Worker.into(), state: v1::NodeState::Ready.into(), ..node(number) };
-    node.description.as_mut().unwrap().feature_level = VOLUMES_LEVEL;
+    node.description.as_mut().unwrap().feature_level = CLAIMS_FORMAT;
     node
 }
 
@@ -127,7 +128,7 @@ impl Command {
                 Op::SetNodeState(v1::SetNodeState { node_id: id(node), state: state.into(), message: String::new() })
             }
             Self::RaiseEpoch => Op::PutCluster(v1::Cluster { epoch: cluster.epoch + 1, ..cluster }),
-            Self::Upgrade => Op::PutCluster(v1::Cluster { feature_level: VOLUMES_LEVEL, ..cluster }),
+            Self::Upgrade => Op::PutCluster(v1::Cluster { feature_level: CLAIMS_FORMAT, ..cluster }),
             Self::PutService { name, replicas, mounts, secret } => {
                 let spec = Some(spec(state, name, replicas, &mounts, secret));
                 match service(state, name) {

@@ -3,17 +3,12 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use rcon_proto::{
-    Message,
-    levels::{Replicated, without_newer},
-    v1::{self, op::Op},
-    volumes::VOLUMES_LEVEL,
-};
+use rcon_proto::v1::{self, op::Op};
 use rcon_state::{ObjectKey, State};
 
 use super::{
     bytes_of, check_invariants, cluster,
-    commands::{Command, VOLUMES, command, ready_node},
+    commands::{CLAIMS_FORMAT, Command, VOLUMES, command, ready_node},
     objects_of,
 };
 
@@ -23,7 +18,7 @@ fn history() -> impl Strategy<Value = Vec<Vec<Command>>> {
 }
 
 fn initial(has_pins: bool) -> State {
-    let init = Op::InitCluster(v1::Cluster { feature_level: VOLUMES_LEVEL - u32::from(has_pins), ..cluster() });
+    let init = Op::InitCluster(v1::Cluster { feature_level: CLAIMS_FORMAT - u32::from(has_pins), ..cluster() });
     let ops = [init].into_iter().chain((1..=3).map(|number| Op::CreateNode(ready_node(number))));
     let mut state = State::new();
     let txn = v1::Txn { id: vec![0xff; 16].into(), ops: ops.map(|op| v1::Op { op: Some(op) }).collect(), ..Default::default() };
@@ -36,11 +31,22 @@ fn transaction(state: &State, commands: &[Command]) -> v1::Txn {
     let index = state.revision().0 + 1;
     let new_id = |position: usize| (u128::from(index) << 8 | position as u128).to_be_bytes().to_vec().into();
     let ops = commands.iter().enumerate().filter_map(|(position, command)| command.operation(state, new_id(position)));
-    let stripped = ops.filter_map(|op| {
-        let txn = v1::Txn { ops: vec![v1::Op { op: Some(op) }], ..Default::default() };
-        v1::Txn::decode(without_newer(Replicated::Txn, txn.encode_to_vec().into(), state.feature_level()).ok()?).unwrap().ops.pop()
-    });
-    v1::Txn { id: new_id(0), time_ms: index * 10_000, preconditions: Vec::new(), ops: stripped.collect() }
+    let ops = ops.filter_map(|op| if state.feature_level() < CLAIMS_FORMAT { before_claims(op) } else { Some(op) });
+    v1::Txn { id: new_id(0), time_ms: index * 10_000, preconditions: Vec::new(), ops: ops.map(|op| v1::Op { op: Some(op) }).collect() }
+}
+
+/// The operation without the fields that came with [`CLAIMS_FORMAT`]; `None` if the operation itself did.
+fn before_claims(mut op: Op) -> Option<Op> {
+    match &mut op {
+        Op::UpdateVolumeInventory(_) | Op::EditVolumes(_) => return None,
+        Op::CreateService(v1::Service { spec: Some(spec), .. }) | Op::UpdateService(v1::UpdateService { spec: Some(spec), .. }) => {
+            spec.policy = None;
+        }
+        Op::AssignTask(assign) => assign.volumes = None,
+        Op::ReportTask(v1::TaskReport { status: Some(status), .. }) => status.never_started = false,
+        _ => {}
+    }
+    Some(op)
 }
 
 fn volumes_of(state: &State) -> v1::VolumesSnapshot {
@@ -67,7 +73,7 @@ fn check_workloads(state: &State) -> Result<(), TestCaseError> {
 
 fn check_volumes(state: &State) -> Result<(), TestCaseError> {
     let volumes = volumes_of(state);
-    prop_assert!(state.feature_level() >= VOLUMES_LEVEL || state.snapshot().volumes.is_none(), "older managers can read the snapshot");
+    prop_assert!(state.feature_level() >= CLAIMS_FORMAT || state.snapshot().volumes.is_none(), "older managers can read the snapshot");
     for claim in &volumes.claims {
         let is_bound = claim.node().is_none_or(|node| state.volume_copy(&claim.name, node).is_some_and(v1::VolumeCopy::is_current));
         prop_assert!(is_bound, "a claim with a node has a current copy: {:?}", claim);

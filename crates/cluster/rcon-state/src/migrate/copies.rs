@@ -5,7 +5,7 @@
 use rcon_proto::v1::{self, VolumeCopyState};
 use rcon_types::NodeId;
 
-use crate::State;
+use crate::{State, apply::Transition};
 
 impl State {
     /// Whether a volume has the host name and the creation time of a copy on another node. Cloned hosts may share both.
@@ -17,7 +17,7 @@ impl State {
         has_same_time && self.hostname_of(node) == Some(hostname)
     }
 
-    pub(super) fn is_same_copy_without_id(&self, copy: &v1::VolumeCopy, node: NodeId, volume: &v1::NodeVolume) -> bool {
+    pub(crate) fn is_same_copy_without_id(&self, copy: &v1::VolumeCopy, node: NodeId, volume: &v1::NodeVolume) -> bool {
         if self.has_copy_ids() {
             return self.resembles_copy(copy, node, volume);
         }
@@ -54,5 +54,14 @@ impl State {
 
     fn hostname_of(&self, node: NodeId) -> Option<&str> {
         Some(&self.node(node)?.description.as_ref()?.hostname)
+    }
+}
+
+impl Transition {
+    /// Gives the recorded copies their ids. Each node stores its ids after its next report, so no task restarts.
+    pub(super) fn issue_copy_ids(&mut self) {
+        for copy in self.state.all_volume_copies().map(|(_, copy)| self.observed(copy.clone())).collect::<Vec<_>>() {
+            self.store_copy(copy);
+        }
     }
 }

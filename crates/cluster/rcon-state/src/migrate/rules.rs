@@ -1,0 +1,89 @@
+//! The rules of `apply` that not every format has. An entry is applied by the rules of the state's format, refusals included.
+
+use rcon_proto::v1;
+use rcon_types::NodeId;
+
+use crate::State;
+
+/// A change to what `apply` does.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Rule {
+    /// Only a node that supports the state's format becomes a manager.
+    ManagerFormats,
+    /// Overlays have several subnets of a family, auxiliary addresses and fixed MAC addresses, and get subnets without hosts in them.
+    Addressing,
+    /// Nodes run tasks, and the time of a change of a node's state is recorded.
+    Services,
+    /// A container's name may be long, and exist on several nodes.
+    Names,
+    /// An assignment is also skipped for a taken host port, or too many replicas on the node.
+    PlacementCheck,
+    /// Tasks have secrets and configs.
+    Secrets,
+    /// An overlay may request its VXLAN id, and an endpoint may go without IPv6.
+    NetworkOptions,
+    /// Addresses follow the running tasks, tasks have their host names in DNS, and automatic ports avoid those of the cluster.
+    Traffic,
+    /// An unfinished update keeps its rollback target, and a new task may have an earlier template.
+    SafeUpdates,
+    /// A registry login belongs to one service.
+    ServiceLogins,
+    /// Nodes report their volumes, and slots have claims instead of pins.
+    Claims,
+    /// Copies have ids, and claims have generations.
+    CopyIds,
+    /// Nodes report the ports that tasks listen on.
+    Listening,
+    /// A port that a service begins to publish obeys the firewalls of the nodes.
+    Firewalls,
+    /// The cluster encrypts new overlays unless it is told not to.
+    DefaultEncryption,
+}
+
+impl Rule {
+    /// Stored logs depend on these numbers, so they never change.
+    pub(super) const fn first_format(self) -> u32 {
+        match self {
+            Self::ManagerFormats | Self::Addressing => 2,
+            Self::Services => 3,
+            Self::Names | Self::PlacementCheck | Self::Secrets => 4,
+            Self::NetworkOptions | Self::Traffic | Self::SafeUpdates | Self::ServiceLogins | Self::Claims => 6,
+            Self::CopyIds | Self::Listening => 7,
+            Self::Firewalls | Self::DefaultEncryption => 8,
+        }
+    }
+
+    /// Whether the release of a node has the rule.
+    pub(crate) fn is_known_to(self, node: &v1::Node) -> bool {
+        format_of(node) >= self.first_format()
+    }
+
+    /// The newest rule that a node must know to be assigned the tasks of a template.
+    pub(crate) fn needed_by(template: &v1::Template) -> Self {
+        if template.secrets().is_empty() { Self::Services } else { Self::Secrets }
+    }
+}
+
+impl State {
+    /// The state's format, for output; 0 before the cluster is initialised.
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        self.cluster().map_or(0, |cluster| cluster.feature_level)
+    }
+
+    pub(crate) fn follows(&self, rule: Rule) -> bool {
+        self.feature_level() >= rule.first_format()
+    }
+
+    pub(crate) fn has_copy_ids(&self) -> bool {
+        self.follows(Rule::CopyIds)
+    }
+
+    pub(crate) fn stores_copy_ids(&self, node: NodeId) -> bool {
+        self.node(node).is_some_and(|node| Rule::CopyIds.is_known_to(node))
+    }
+}
+
+pub(super) fn format_of(node: &v1::Node) -> u32 {
+    node.description.as_ref().map_or(0, |description| description.feature_level)
+}
