@@ -191,8 +191,16 @@ impl Consensus {
     pub fn propose(&self, mut txn: v1::Txn) -> BoxFuture<'_, Result<v1::Applied, ProposeError>> {
         Box::pin(async move {
             self.manager.context.applied.stamp(&mut txn);
-            self.manager.propose(&txn).await
+            self.manager.propose(txn).await
         })
+    }
+
+    /// The gate of [`Self::propose`] for a request that can only be decided on a state of the current format.
+    ///
+    /// # Errors
+    /// While the managers are being upgraded.
+    pub async fn require_migrated(&self) -> Result<(), ProposeError> {
+        self.manager.await_format(rcon_state::migrate::is_current).await
     }
 
     /// On the leader: the time that a transaction would get now, in milliseconds since 1970-01-01 UTC.

@@ -9,6 +9,10 @@ use thiserror::Error;
 /// The remedy for a log that cannot be trusted any more.
 const REJOIN: &str = "a manager whose Raft log is damaged must rejoin under a new id: on a healthy manager `rconctl node demote` it, `rconctl swarm leave --force` here, and join again";
 
+/// The remedy for a change that has to wait for the upgrade of other managers.
+const FINISH_UPGRADE: &str = "run `rconctl swarm provision` with the cluster's hosts, or install the new package on those that are left; \
+                              `rconctl node demote` a manager that will not come back. Services keep running meanwhile";
+
 /// The remedy for a write whose outcome is unknown.
 const OUTCOME_UNKNOWN: &str = "it may still take effect: check before you repeat it";
 
@@ -221,6 +225,15 @@ pub enum ProposeError {
         /// What is wrong with it.
         why: String,
     },
+    /// The change needs the current format, and other managers have an earlier one. Nothing changed.
+    #[error("this cannot be changed until all managers are upgraded; not upgraded yet: {}", .managers.join(", "))]
+    Upgrading {
+        /// Their host names.
+        managers: Vec<String>,
+    },
+    /// The change needs the current format, and the leader has not migrated the state yet. Nothing changed.
+    #[error("the managers were upgraded, and have not migrated the cluster's state yet")]
+    Migrating,
     /// Consensus does not run on this manager: it has stopped for good, or its storage fails for now.
     #[error("Raft is not running on this manager: {why}")]
     Stopped {
@@ -253,6 +266,8 @@ impl ProposeError {
                 Failure::from_error(FailureKind::ResourceExhausted, self).hint("free some space there, or transfer the leadership")
             }
             Self::Invalid { .. } => Failure::from_error(FailureKind::InvalidArgument, self),
+            Self::Upgrading { .. } => Failure::from_error(FailureKind::FailedPrecondition, self).hint(FINISH_UPGRADE),
+            Self::Migrating => Failure::from_error(FailureKind::Unavailable, self).hint("try again"),
             Self::Stopped { .. } => {
                 Failure::from_error(FailureKind::Unavailable, self).hint("see its log for the cause; use another manager")
             }

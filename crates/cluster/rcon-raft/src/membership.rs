@@ -88,7 +88,7 @@ impl Manager {
             return Ok(());
         }
         let clear = v1::op::Op::ClearManager(convert::id_bytes(node_id));
-        self.propose(&transaction(clear)?).await.map(|_| ()).map_err(RaftError::from)
+        self.propose(transaction(clear)?).await.map(|_| ()).map_err(RaftError::from)
     }
 
     /// Refuses voters of whom too few answer.
@@ -126,7 +126,7 @@ impl Manager {
         self.check_no_duplicate(node_id, address).await?;
         let _one_at_a_time = self.changing.lock().await;
         let reserve = v1::op::Op::ReserveRaftId(v1::ReserveRaftId { node_id: convert::id_bytes(node_id), address: address.to_owned() });
-        let applied = self.propose(&transaction(reserve)?).await.map_err(RaftError::from)?;
+        let applied = self.propose(transaction(reserve)?).await.map_err(RaftError::from)?;
         let raft_id = match applied.written.first().and_then(|written| written.object.as_ref()) {
             Some(v1::written::Object::Node(node)) => node.manager.as_ref().map(|manager| manager.raft_id),
             _ => None,

@@ -7,14 +7,14 @@ use openraft::{
     ReadPolicy,
     errors::{ClientWriteError, LinearizableReadError, RaftError as CoreError},
 };
-use rcon_proto::{
-    Message,
-    levels::{Replicated, without_newer},
-    v1,
-};
+use rcon_proto::{Message, v1};
 use rcon_rpc::tonic::{Code, Status};
-use rcon_state::limits::{MAX_OPERATIONS, MAX_TXN_BYTES};
-use rcon_types::{Failure, FailureKind};
+use rcon_state::{
+    State,
+    limits::{MAX_OPERATIONS, MAX_TXN_BYTES},
+    migrate,
+};
+use rcon_types::Failure;
 
 use crate::{ProposeError, RaftError, admission::Purpose, manager::Manager, peers, types::Proposal};
 
@@ -43,8 +43,10 @@ type Outcome = (Result<v1::Applied, v1::Rejected>, u64);
 
 impl Manager {
     /// Proposes on whichever manager this is; see [`crate::Consensus::propose`].
-    pub(crate) async fn propose(&self, txn: &v1::Txn) -> Result<v1::Applied, ProposeError> {
-        let bytes = check(txn)?;
+    pub(crate) async fn propose(&self, mut txn: v1::Txn) -> Result<v1::Applied, ProposeError> {
+        self.await_format(|state| migrate::admits(state, &txn)).await?;
+        self.context.applied.with(|state| migrate::restrict(state, &mut txn));
+        let bytes = check(&txn)?;
         let since = Instant::now();
         let mut may_be_logged = false;
         loop {
@@ -66,6 +68,28 @@ impl Manager {
             may_be_logged |= leader.is_some() && matches!(refusal, Refusal::NotLeader);
             self.go_on(refusal, since).await.map_err(|error| if may_be_logged { uncertain(error) } else { error })?;
         }
+    }
+
+    /// The gate for changes that need the current format. Refuses them while another manager has an earlier one, and otherwise waits for
+    /// the migration. A forwarded transaction has passed the rules of the manager where it started.
+    pub(crate) async fn await_format(&self, is_admitted: impl Fn(&State) -> bool + Send + Sync) -> Result<(), ProposeError> {
+        let since = Instant::now();
+        while let Some(managers) = self.context.applied.with(|state| (!is_admitted(state)).then(|| self.others_left(state))) {
+            if !managers.is_empty() {
+                return Err(ProposeError::Upgrading { managers });
+            }
+            if since.elapsed() >= PATIENCE {
+                return Err(self.missing_for_quorum().map_or(ProposeError::Migrating, |missing| ProposeError::NoQuorum { missing }));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    /// The other managers that hold up the migration. The state may not have this one's new description yet.
+    fn others_left(&self, state: &State) -> Vec<String> {
+        let own = state.node(self.context.me.node_id).and_then(|node| node.description.as_ref());
+        migrate::managers_left(state).into_iter().filter(|host| own.is_none_or(|own| own.hostname != *host)).collect()
     }
 
     /// What a failed attempt means for the whole: nothing, when it is worth another one.
@@ -113,11 +137,6 @@ impl Manager {
             }
         }
         let raft = self.raft().ok_or(Refusal::NotLeader)?;
-        let level = self.context.applied.with(|state| state.cluster().map_or(u32::MAX, |cluster| cluster.feature_level));
-        let bytes = without_newer(Replicated::Txn, bytes, level).map_err(|newer| {
-            let failure = Failure::from_error(FailureKind::FailedPrecondition, &newer);
-            Refusal::Failed(failure.hint("upgrade the other managers first"))
-        })?;
         let mut writing = Box::pin(raft.client_write(Proposal(bytes)));
         loop {
             tokio::select! {

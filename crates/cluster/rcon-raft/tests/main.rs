@@ -6,3 +6,4 @@ mod joining;
 mod rollback;
 mod support;
 mod transfer;
+mod upgrade;

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use rcon_identity::{CertificateAuthority, Identity, Membership, NodeKey, RequestedKey, Subject};
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, format::CURRENT, v1};
 use rcon_raft::{Consensus, DiskLimits, RaftGate, RaftOptions, Timing};
 use rcon_rpc::Routes;
 use rcon_types::{ClusterId, NodeId, Role};
@@ -28,6 +28,7 @@ pub struct Cluster {
     next_txn: std::sync::atomic::AtomicU64,
     timing: Timing,
     disk: DiskLimits,
+    format: u32,
     pub hosts: Vec<Host>,
 }
 
@@ -38,6 +39,7 @@ pub struct Host {
     pub identity: Arc<Identity>,
     pub directory: PathBuf,
     key_digest: [u8; 32],
+    format: u32,
     pub timing: Timing,
     pub disk: DiskLimits,
     pub gate: RaftGate,
@@ -52,8 +54,13 @@ impl Cluster {
     }
 
     pub async fn with(size: usize, timing: Timing) -> Self {
+        Self::of_format(size, timing, CURRENT).await
+    }
+
+    /// The state has this format, and so have the descriptions of the managers.
+    pub async fn of_format(size: usize, timing: Timing, format: u32) -> Self {
         let small = DiskLimits { ballast_bytes: 1 << 20, refuse_below_bytes: 1 << 20 };
-        let mut cluster = Self::found(tempfile::tempdir().unwrap(), timing, small).await;
+        let mut cluster = Self::found_in_format(tempfile::tempdir().unwrap(), timing, small, format).await;
         for _ in 1..size {
             cluster.join().await;
         }
@@ -62,10 +69,14 @@ impl Cluster {
     }
 
     pub async fn found(directory: TempDir, timing: Timing, disk: DiskLimits) -> Self {
+        Self::found_in_format(directory, timing, disk, CURRENT).await
+    }
+
+    async fn found_in_format(directory: TempDir, timing: Timing, disk: DiskLimits, format: u32) -> Self {
         let id = ClusterId::from_bytes([7; 16]);
         let authority = CertificateAuthority::generate(id, SystemTime::now()).unwrap();
         let mut cluster =
-            Self { authority, id, directory, next_txn: std::sync::atomic::AtomicU64::new(1), timing, disk, hosts: Vec::new() };
+            Self { authority, id, directory, next_txn: std::sync::atomic::AtomicU64::new(1), timing, disk, format, hosts: Vec::new() };
         cluster.add_host(Role::Manager).await;
         let host = &cluster.hosts[0];
         let reserve = v1::ReserveRaftId { node_id: convert::id_bytes(host.node_id), address: host.address.clone() };
@@ -95,6 +106,7 @@ impl Cluster {
             identity,
             directory: self.directory.path().join(format!("h{number}/raft")),
             key_digest: key_digest.as_ref().try_into().unwrap(),
+            format: self.format,
             timing: self.timing,
             disk: self.disk,
             gate: RaftGate::new(),
@@ -175,7 +187,7 @@ impl Cluster {
         v1::Cluster {
             id: convert::id_bytes(self.id),
             epoch: 1,
-            feature_level: 1,
+            feature_level: self.format,
             default_address_pools: prefix("10.0.0.0/8").into_iter().collect(),
             subnet_length: 24,
             ipv6_pool: prefix("fd00:1:2::/48"),
@@ -201,7 +213,7 @@ impl Host {
     pub fn object(&self) -> v1::Node {
         let description = v1::NodeDescription {
             hostname: format!("h{}", self.node_id.to_bytes()[0]),
-            feature_level: 1,
+            feature_level: self.format,
             control_address: self.address.clone(),
             ..v1::NodeDescription::default()
         };
