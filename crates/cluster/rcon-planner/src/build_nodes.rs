@@ -1,11 +1,11 @@
 //! Chooses where the image of a service is built in a cluster of several architectures.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use rcon_proto::v1;
 use rcon_state::State;
 
-use crate::{constraint, platform::architecture};
+use crate::{constraint, outdated::Version, platform::architecture};
 
 /// The architectures of the nodes that satisfy a task's constraints, each with the node to build on, if one is ready.
 ///
@@ -19,8 +19,8 @@ pub fn build_nodes<'a>(nodes: &[&'a v1::Node], task: Option<&v1::TaskSpec>) -> B
     for (wanted, builder) in &mut chosen {
         let ready = nodes.iter().copied().filter(|node| node.state() == v1::NodeState::Ready && architecture(node) == Some(*wanted));
         *builder = ready.filter(|node| node.role() == v1::Role::Manager || may_run(node)).min_by_key(|node| {
-            let level = node.description.as_ref().map(|description| description.feature_level);
-            (node.role() != v1::Role::Manager, node.availability() == v1::Availability::Drain, Reverse(level), node.created_ms)
+            let is_other_version = Version::of(node) != Version::Same;
+            (node.role() != v1::Role::Manager, node.availability() == v1::Availability::Drain, is_other_version, node.created_ms)
         });
     }
     chosen

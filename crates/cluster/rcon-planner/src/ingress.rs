@@ -6,12 +6,12 @@ use rcon_types::NodeId;
 
 use crate::constraint::Constraint;
 
-/// Whether a node runs the proxy while a route exists: its release has routes, and it satisfies the cluster's ingress constraints. Its
+/// Whether a node runs the proxy while a route exists: it satisfies the cluster's ingress constraints. Its
 /// state and its availability do not matter, as clients may still resolve names to it.
 #[must_use]
 pub fn is_ingress_node(state: &State, node: &v1::Node) -> bool {
     let mut constraints = state.cluster().into_iter().flat_map(|cluster| &cluster.ingress).flat_map(|settings| &settings.constraints);
-    node.supports_routes() && constraints.all(|text| Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node)))
+    node.description.is_some() && constraints.all(|text| Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node)))
 }
 
 /// The nodes for which [`is_ingress_node`] holds, in order of their ids.

@@ -12,6 +12,7 @@ mod cron;
 mod dependencies;
 mod ingress;
 mod orchestrator;
+pub mod outdated;
 mod pending;
 mod pending_detail;
 mod planner;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::v1::{self, TaskState, op::Op};
-use rcon_state::{ObjectKey, Slot, State};
+use rcon_state::{ObjectKey, Slot, State, migrate};
 use rcon_types::{NodeId, ServiceId, TaskId};
 
 use crate::{
@@ -66,7 +66,8 @@ impl Planner {
     ) -> Plan<CompactOp> {
         let clock = Clock { now_ms, leader_since_ms: self.leader_since_ms };
         let cache = match (self.cache.take(), changed) {
-            (Some(mut cache), Some(changed)) => {
+            // The migration makes nodes outdated without changing them.
+            (Some(mut cache), Some(changed)) if cache.is_migrated == migrate::is_current(state) => {
                 cache.refresh(state, changed, clock);
                 cache
             }
@@ -78,6 +79,8 @@ impl Planner {
 
 #[derive(Default)]
 struct Cache {
+    /// Whether it was built for a state of the current format.
+    is_migrated: bool,
     tables: Tables,
     services: BTreeMap<ServiceId, Orchestrator>,
     /// The version of each service that its orchestrator was built for.
@@ -90,7 +93,7 @@ struct Cache {
 
 impl Cache {
     fn build(state: &State, clock: Clock) -> Self {
-        let mut cache = Self::default();
+        let mut cache = Self { is_migrated: migrate::is_current(state), ..Self::default() };
         state.tasks().for_each(|(id, _)| cache.task_changed(state, id));
         state.nodes().for_each(|(id, _)| cache.set_orphan_timer(state, id, clock));
         state.services().for_each(|(id, _)| cache.service_changed(state, id));
@@ -110,7 +113,7 @@ impl Cache {
                 ObjectKey::Node(id) => self.node_changed(state, id, clock),
                 ObjectKey::Service(id) => self.service_changed(state, id),
                 ObjectKey::Endpoint(id) if state.endpoint(id).is_none() => self.tables.queue.addresses_freed(),
-                // The cluster has the feature level, and the epoch that inventories belong to.
+                // The cluster has the epoch that inventories belong to.
                 ObjectKey::Volumes | ObjectKey::Cluster => self.volumes_changed(state),
                 _ => {}
             }
@@ -145,7 +148,7 @@ impl Cache {
             self.services.insert(id, Orchestrator::default());
             self.dirty.insert(id);
         }
-        // A pin may have moved, or a VIP been freed.
+        // A claim may have moved, or a VIP been freed.
         self.tables.queue.wake_all();
         self.tables.queue.addresses_freed();
     }

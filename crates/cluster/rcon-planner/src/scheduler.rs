@@ -31,6 +31,7 @@ pub(crate) use tables::Tables;
 
 use crate::{
     batch::Batch,
+    outdated,
     spec::Rollout,
     volumes::{self, Needs, NewClaims, Resolver, Sharing},
 };
@@ -54,7 +55,7 @@ pub(crate) fn schedule(
             batch.tables.queue.wake(id);
             continue;
         }
-        let group = Group { id, template, now_ms, retry_addresses, state, sharing: &sharing };
+        let group = Group { id, template, now_ms, retry_addresses, state, sharing: &sharing, outdated: OnceCell::new() };
         let first = batch.ops.len();
         held_until_ms.extend(group.place(batch, &|node| tasks_on(service, node), &mut new_claims));
         order::group_by_node(state, template, &mut batch.ops[first..]);
@@ -70,6 +71,7 @@ struct Group<'a, 'plan> {
     now_ms: u64,
     /// Whether some of the tasks that found no free address are tried again.
     retry_addresses: bool,
+    outdated: OnceCell<Vec<NodeId>>,
 }
 
 impl Group<'_, '_> {
@@ -109,6 +111,7 @@ impl Group<'_, '_> {
                         let preferred =
                             needs.has_preference().then(|| placer.best_where(batch.tables, &|node| suits(node) && needs.prefers(node)));
                         let best = preferred.flatten().or_else(|| placer.best_where(batch.tables, &suits));
+                        let best = best.or_else(|| self.best_outdated(batch.tables, &task, &needs));
                         best.or_else(|| self.place_in_slot(batch, &task, None, &needs))
                     };
                     node.inspect(|_| new_claims.add(&self.template.service_name, &needs))
@@ -117,11 +120,12 @@ impl Group<'_, '_> {
                     let placer = placer.get_or_insert_with(|| Placer::resume(batch, self.template, tasks_on, self.now_ms));
                     let best = placer.best(batch.tables);
                     // Only new tasks follow, and they have the same needs.
-                    if best.is_none() && class == Class::New && !may_be_bound {
+                    if best.is_none() && class == Class::New && !may_be_bound && self.outdated_nodes().is_empty() {
                         cursor.skip_rest();
                     }
                     let in_place = best.and_then(|best| self.instead_of_failing(batch, &task, best));
-                    in_place.or(best).or_else(|| self.place_in_slot(batch, &task, None, &Needs::default()))
+                    let best = in_place.or(best).or_else(|| self.best_outdated(batch.tables, &task, &Needs::default()));
+                    best.or_else(|| self.place_in_slot(batch, &task, None, &Needs::default()))
                 }
             };
             if let Some(node) = node {
@@ -140,6 +144,25 @@ impl Group<'_, '_> {
             placer.keep(self.id, batch.tables);
         }
         held_until_ms
+    }
+
+    /// The outdated nodes that may take a replacement. The ranking has none of them open.
+    fn outdated_nodes(&self) -> &[NodeId] {
+        self.outdated.get_or_init(|| {
+            let nodes = self.state.nodes().filter(|(_, node)| outdated::is_outdated(self.state, node)).map(|(id, _)| id);
+            nodes.filter(|id| filter::check_node_for_replacement(self.state, self.template, *id).is_ok()).collect()
+        })
+    }
+
+    /// For a task that no other node can take: the outdated node with room that has the fewest replicas.
+    fn best_outdated(&self, tables: &Tables, task: &v1::Task, needs: &Needs) -> Option<NodeId> {
+        let with_room = |&id: &NodeId| {
+            let load = tables.load_without(id, self.template, &[]);
+            let fits = needs.allows(id) && filter::check_load(self.state, self.template, self.state.node(id)?, &load).is_ok();
+            fits.then_some((load.replicas, id))
+        };
+        let nodes = outdated::is_replacement(task).then(|| self.outdated_nodes())?;
+        nodes.iter().filter_map(with_room).min().map(|(_, id)| id)
     }
 
     /// The nodes on which the slots that share volumes with this one can run too; empty if they do not matter. `None` if this plan has
@@ -175,7 +198,12 @@ impl Group<'_, '_> {
         let predecessors: Vec<(TaskId, &v1::Task)> = binding::predecessors(state, task).collect();
         let id = required.or_else(|| predecessors.last()?.1.node())?;
         let here: Vec<TaskId> = predecessors.iter().filter(|(_, old)| old.node() == Some(id)).map(|(old, _)| *old).collect();
-        let is_suitable = needs.allows(id) && state.node(id).is_some_and(|node| filter::check_node(state, self.template, node).is_ok());
+        let checked = if outdated::is_replacement(task) {
+            filter::check_node_for_replacement(state, self.template, id)
+        } else {
+            state.node(id).map_or(Err(filter::Filter::Available), |node| filter::check_node(state, self.template, node))
+        };
+        let is_suitable = needs.allows(id) && checked.is_ok();
         let alone = batch.tables.load_without(id, self.template, &here);
         let fits = |load: &usage::Load| {
             is_suitable && state.node(id).is_some_and(|node| filter::check_load(state, self.template, node, load).is_ok())

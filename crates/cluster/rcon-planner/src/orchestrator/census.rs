@@ -21,7 +21,7 @@ pub(crate) struct Summary {
     pub movable: bool,
     /// Its restart policy allows no further attempt.
     pub exhausted: bool,
-    /// It keeps an outdated task until its node is no longer paused.
+    /// It keeps an outdated task until its node is no longer paused, or is upgraded.
     pub deferred: bool,
     /// It has completed the job's current run.
     pub completed: bool,

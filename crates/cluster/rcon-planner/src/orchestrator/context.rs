@@ -3,7 +3,7 @@
 use std::{cell::OnceCell, collections::BTreeSet};
 
 use rcon_proto::{
-    services::{DEFAULT_RESCHEDULE_AFTER_MS, SAFE_UPDATES_LEVEL, SERVICES_LEVEL},
+    services::DEFAULT_RESCHEDULE_AFTER_MS,
     v1::{self, Availability, NodeState, UpdateState},
 };
 use rcon_state::{Slot, State};
@@ -92,8 +92,7 @@ impl<'a> Context<'a> {
 
     /// Whether the current specification waits for its dependencies, so that the slots go on with earlier ones.
     pub fn is_held(&self) -> bool {
-        let may_be_held = self.state.feature_level() >= SAFE_UPDATES_LEVEL && !self.spec.mode().is_job();
-        may_be_held && self.waiting_reason.is_some()
+        !self.spec.mode().is_job() && self.waiting_reason.is_some()
     }
 
     /// When the update has failed if it is still held. `None` if it is not held, or has no deadline.
@@ -164,7 +163,7 @@ impl<'a> Context<'a> {
     /// Whether a global service belongs on a node, be it up or down.
     pub fn belongs_on(&self, node: &v1::Node) -> bool {
         node.availability() != Availability::Drain
-            && node.description.as_ref().is_some_and(|description| description.feature_level >= SERVICES_LEVEL)
+            && node.description.is_some()
             && constraint::satisfied(self.spec.task.as_ref(), node)
             && (!self.spec.mode().is_job() || volumes::has_recorded_volumes(self.state, self.template, node))
     }

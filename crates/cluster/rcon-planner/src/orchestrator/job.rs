@@ -45,11 +45,13 @@ impl SlotPlanner<'_> {
             }
         }
         self.summarize_live_task();
+        // An outdated node must not keep the others from the next run.
+        let awaits_upgrade = self.live.last().is_some_and(|(_, task)| task.assigned_ms == 0 && self.awaits_upgrade(task));
         let summary = &mut self.decision.summary;
         // A task that is still stopping must not overlap with the next run.
         let is_stopping = self.tasks.iter().any(|(_, task)| task.is_active() && !context.is_down(task));
         summary.occupied = is_open || summary.busy || summary.completed;
-        summary.unsettled = summary.busy || summary.candidate.is_some() || is_stopping;
+        summary.unsettled = (summary.busy && !awaits_upgrade) || summary.candidate.is_some() || is_stopping;
     }
 
     /// Whether a global job has done this run's work on a volume that is on another node now. It must not do it again there.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
-    listening::{LISTENING_LEVEL, MAX_LISTED_PORTS},
+    listening::MAX_LISTED_PORTS,
     v1::{self, ServiceChange, TaskCause, TaskState},
 };
 
@@ -33,7 +33,7 @@ impl SlotPlanner<'_> {
         let context = self.context;
         let awaited = context.template.awaited_ports();
         let is_unreachable = awaited.is_empty() && context.template.network_ids.is_empty();
-        if is_unreachable || context.spec.mode().is_job() || context.state.feature_level() < LISTENING_LEVEL {
+        if is_unreachable || context.spec.mode().is_job() {
             return None;
         }
         let tasks = context.state.tasks_of_service(context.id).take(EXAMINED_TASKS).chain(self.tasks.iter().copied());
@@ -45,7 +45,7 @@ impl SlotPlanner<'_> {
             task.is_serving() && has_ports && task.listening().is_none_or(|report| report.missing.is_empty())
         };
         if awaited.is_empty() {
-            let siblings = tasks.values().filter_map(|task| self.sibling(task)).collect();
+            let siblings = tasks.values().map(|task| self.sibling(task)).collect();
             return inherited_ports::decide(siblings, context.rollout.deadline_ms);
         }
         let start = Start {
@@ -61,11 +61,9 @@ impl SlotPlanner<'_> {
         decide(context.template, typical_report(&reports, &awaited), start)
     }
 
-    /// None if its node does not report ports.
-    fn sibling<'task>(&self, task: &'task v1::Task) -> Option<Sibling<'task>> {
-        let level = self.context.state.node(task.node()?)?.description.as_ref()?.feature_level;
+    fn sibling<'task>(&self, task: &'task v1::Task) -> Sibling<'task> {
         let ports = task.listening().map_or(&[][..], |report| &report.ports);
-        (level >= LISTENING_LEVEL).then(|| Sibling { ports, is_current: self.context.is_current(task), is_settled: self.is_settled(task) })
+        Sibling { ports, is_current: self.context.is_current(task), is_settled: self.is_settled(task) }
     }
 
     fn is_settled(&self, task: &v1::Task) -> bool {

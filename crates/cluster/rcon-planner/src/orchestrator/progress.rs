@@ -3,7 +3,7 @@
 use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
 
 use super::{Context, attempt::Attempt, census::Census, task};
-use crate::{cron::Schedule, route_exposure::rollback_warning, scheduler::explain_unplaced, spec::update_state, volumes};
+use crate::{cron::Schedule, outdated::is_outdated, route_exposure::rollback_warning, scheduler::explain_unplaced, spec::update_state, volumes};
 
 /// The operation that pauses or rolls back an update with too many failed slots.
 pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
@@ -77,10 +77,11 @@ fn completed(context: &Context<'_>, census: &Census) -> v1::ServiceStatus {
     if let failed @ 1.. = census.failed.len() {
         details.push(format!("{failed} of {} slots failed; {}", census.counts.in_update, describe_failure(context, census)));
     }
+    let why = if context.state.nodes().any(|(_, node)| is_outdated(context.state, node)) { "paused or outdated" } else { "paused" };
     match census.slots.values().filter(|slot| slot.deferred).count() {
         0 => {}
-        1 => details.push("1 slot was skipped, because its node is paused".to_owned()),
-        deferred => details.push(format!("{deferred} slots were skipped, because their nodes are paused")),
+        1 => details.push(format!("1 slot was skipped, because its node is {why}")),
+        deferred => details.push(format!("{deferred} slots were skipped, because their nodes are {why}")),
     }
     let mut status = next_update_status(
         context,

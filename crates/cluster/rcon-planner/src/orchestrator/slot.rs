@@ -8,7 +8,7 @@ use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 
 use super::{Context, Summary, task};
-use crate::{batch::Batch, constraint, policy::enforces_policy, scheduler::takes_tasks, volumes};
+use crate::{batch::Batch, constraint, outdated, policy::enforces_policy, scheduler::takes_tasks, volumes};
 
 /// A stored task with its id.
 pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);
@@ -161,6 +161,14 @@ impl<'a> SlotPlanner<'a> {
             Slot::Number(_) => true,
             Slot::Node(id) => self.context.state.node(id).is_some_and(|node| takes_tasks(node) && self.context.belongs_on(node)),
         }
+    }
+
+    /// Whether a task's node has to be upgraded before it gets the slot's next task.
+    pub fn awaits_upgrade(&self, task: &v1::Task) -> bool {
+        let Context { state, template, .. } = *self.context;
+        task.node().zip(self.context.node_of(task)).is_some_and(|(id, node)| {
+            outdated::is_outdated(state, node) && !outdated::has_run(state, template, id, self.tasks.iter().copied())
+        })
     }
 
     /// Fills in the summary's fields about the newest live task.

@@ -74,13 +74,7 @@ fn filtered_out(counts: &[(Filter, usize)], remedy: String) -> PendingDetail {
         Filter::Constraints => Some(Reason::Constraints),
         Filter::HostPorts => Some(Reason::PortAllocated),
         Filter::ReplicasPerNode => Some(Reason::MaxReplicasPerNode),
-        Filter::FeatureLevel
-        | Filter::Secrets
-        | Filter::Routes
-        | Filter::CertificateJobs
-        | Filter::Platform
-        | Filter::Policy
-        | Filter::Standbys => None,
+        Filter::Platform | Filter::Policy | Filter::Standbys | Filter::Outdated => None,
     });
     let mut detail = no_node(&explanations.join("; "), remedy);
     detail.reasons.extend(reasons.map(Reason::name));

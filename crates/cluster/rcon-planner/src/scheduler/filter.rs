@@ -1,17 +1,15 @@
 //! The filters that a node must pass to get a task, and their explanations.
 
 use rcon_proto::{
-    certificates::UPLOAD_RENEWAL_LEVEL,
     devices,
-    services::SERVICES_LEVEL,
     v1::{self, Availability, NodeState},
 };
 use rcon_state::State;
-use rcon_types::device::Unavailable;
+use rcon_types::{NodeId, device::Unavailable};
 
 use super::usage::Load;
 use crate::{
-    constraint,
+    constraint, outdated,
     policy::enforces_policy,
     spec::{host_ports, ports_conflict, supports_platform},
 };
@@ -20,10 +18,6 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Filter {
     Available,
-    FeatureLevel,
-    Secrets,
-    Routes,
-    CertificateJobs,
     Resources,
     MissingDevices,
     ReservedDevices,
@@ -34,20 +28,11 @@ pub(crate) enum Filter {
     Policy,
     HostPorts,
     ReplicasPerNode,
+    /// The last, so that a node which fails it has passed the others.
+    Outdated,
 }
 
-const OF_NODE: [Filter; 10] = [
-    Filter::Available,
-    Filter::FeatureLevel,
-    Filter::Secrets,
-    Filter::Routes,
-    Filter::CertificateJobs,
-    Filter::Drivers,
-    Filter::Standbys,
-    Filter::Constraints,
-    Filter::Platform,
-    Filter::Policy,
-];
+const OF_NODE: [Filter; 7] = [Filter::Available, Filter::Drivers, Filter::Standbys, Filter::Constraints, Filter::Platform, Filter::Policy, Filter::Outdated];
 const OF_LOAD: [Filter; 5] =
     [Filter::Resources, Filter::MissingDevices, Filter::ReservedDevices, Filter::HostPorts, Filter::ReplicasPerNode];
 
@@ -56,12 +41,6 @@ impl Filter {
         let (task, description) = (template.task.as_ref(), node.description.as_ref());
         match self {
             Self::Available => description.is_some() && takes_tasks(node),
-            Self::FeatureLevel => description.is_none_or(|node| node.feature_level >= SERVICES_LEVEL),
-            Self::Secrets => description.is_none_or(|node| node.feature_level >= template.node_level()),
-            Self::Routes => description.is_none() || template.routes.is_empty() || node.supports_routes(),
-            Self::CertificateJobs => {
-                description.is_none_or(|node| node.feature_level >= UPLOAD_RENEWAL_LEVEL) || template.certificate_file().is_none()
-            }
             Self::Resources => {
                 task.and_then(|task| task.reservations.as_ref()).is_none_or(|wanted| has_room(wanted, &load.usage.reserved, description))
             }
@@ -72,7 +51,7 @@ impl Filter {
                 container
                     .is_none_or(|(container, node)| missing_volume_driver(container, node).is_none() && has_log_driver(container, node))
             }
-            Self::Standbys => !state.has_copy_ids() || crate::volumes::standby::supports(template, node),
+            Self::Standbys => crate::volumes::standby::supports(template, node),
             Self::Constraints => constraint::satisfied(task, node),
             Self::Platform => supports_platform(task, node),
             Self::Policy => description.is_none() || enforces_policy(state, template, node),
@@ -81,6 +60,7 @@ impl Filter {
                 let limit = task.and_then(|task| task.placement.as_ref()).map_or(0, |placement| placement.max_replicas_per_node);
                 limit == 0 || load.replicas < limit
             }
+            Self::Outdated => description.is_none() || !outdated::is_outdated(state, node),
         }
     }
 
@@ -89,10 +69,6 @@ impl Filter {
         let nodes = if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
         match self {
             Self::Available => format!("{nodes} not available for new tasks"),
-            Self::FeatureLevel => format!("rcond is too old for services on {nodes}: upgrade it"),
-            Self::Secrets => format!("rcond is too old for secrets and configs on {nodes}: upgrade it"),
-            Self::Routes => format!("rcond is too old for routes on {nodes}: upgrade it"),
-            Self::CertificateJobs => format!("rcond is too old for jobs that renew a certificate on {nodes}: upgrade it"),
             Self::Standbys => format!("no support for volumes with a standby on {nodes}: they need btrfs, btrfs-progs and loop devices"),
             Self::Resources => format!("insufficient resources on {nodes}"),
             Self::MissingDevices => format!("insufficient resources on {nodes}: missing CDI devices"),
@@ -103,6 +79,7 @@ impl Filter {
             Self::Policy => format!("network policy cannot be enforced on {nodes}"),
             Self::HostPorts => format!("host-mode port already in use on {nodes}"),
             Self::ReplicasPerNode => "max replicas per node limit exceed".to_owned(),
+            Self::Outdated => format!("rcond is outdated on {nodes}"),
         }
     }
 }
@@ -115,6 +92,14 @@ pub(crate) fn takes_tasks(node: &v1::Node) -> bool {
 /// The filters that do not depend on the node's tasks.
 pub(crate) fn check_node(state: &State, template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
     OF_NODE.into_iter().find(|filter| !filter.passes(state, template, node, &Load::default())).map_or(Ok(()), Err)
+}
+
+/// [`check_node`] for a task that follows another in its slot. An outdated node passes if it has run the template.
+pub(super) fn check_node_for_replacement(state: &State, template: &v1::Template, id: NodeId) -> Result<(), Filter> {
+    match check_node(state, template, state.node(id).ok_or(Filter::Available)?) {
+        Err(Filter::Outdated) if outdated::has_run(state, template, id, state.tasks_of_node(id)) => Ok(()),
+        checked => checked,
+    }
 }
 
 /// The filters that depend on the node's tasks.

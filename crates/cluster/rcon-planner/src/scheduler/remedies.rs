@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::{
-    devices::DEVICES_LEVEL,
     policy_support,
     v1::{self, Availability, NodeState},
 };
@@ -18,7 +17,7 @@ use super::{
     usage::Load,
 };
 use crate::{
-    constraint,
+    constraint, outdated,
     spec::{host_ports, ports_conflict},
     volumes,
 };
@@ -54,11 +53,7 @@ impl Remedies<'_> {
             let is_hard = |filter: &Filter| {
                 matches!(
                     filter,
-                    Filter::FeatureLevel
-                        | Filter::Secrets
-                        | Filter::Routes
-                        | Filter::CertificateJobs
-                        | Filter::MissingDevices
+                    Filter::Outdated | Filter::MissingDevices
                         | Filter::Drivers
                         | Filter::Platform
                         | Filter::Policy
@@ -112,10 +107,7 @@ impl Remedies<'_> {
         }
         for obstacle in obstacles {
             match obstacle {
-                Filter::Routes | Filter::CertificateJobs if obstacles.contains(&Filter::Secrets) => {}
-                Filter::Secrets | Filter::Routes | Filter::CertificateJobs => {
-                    steps.push(format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)"))
-                }
+                Filter::Outdated => steps.push(format!("upgrade node {host} with {}", outdated::upgrade_command(&[host.as_str()]))),
                 Filter::Policy => {
                     let step = policy_support::remedy(&host, node.description.as_ref().and_then(|node| node.policy_support.as_ref()));
                     if !steps.contains(&step) {
@@ -160,8 +152,7 @@ impl Remedies<'_> {
                     let limit = candidate.load.replicas + self.waiting_tasks().div_ceil(candidate.peers);
                     flags.push(format!(" --replicas-max-per-node {limit}"));
                 }
-                // A node that fails `FeatureLevel` fails `Secrets` too.
-                Filter::Available | Filter::FeatureLevel | Filter::Constraints => {}
+                Filter::Available | Filter::Constraints => {}
             }
         }
         if !node_flags.is_empty() {
@@ -202,7 +193,6 @@ impl Remedies<'_> {
     fn device_step(&self, candidate: &Candidate<'_>, host: &str) -> Option<String> {
         let node = candidate.node.description.as_ref()?;
         Some(match filter::unavailable_device(self.template, candidate.node, &candidate.load)? {
-            _ if node.feature_level < DEVICES_LEVEL => format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)"),
             Unavailable::Reserved(name) => {
                 let wanted = node.cdi_devices.iter().find(|device| device.name == name)?.held();
                 let holds = |task: &v1::Task| task.devices.iter().flat_map(v1::CdiDevice::held).any(|held| wanted.contains(held));

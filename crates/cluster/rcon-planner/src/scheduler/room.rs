@@ -11,7 +11,7 @@ use super::{
     filter::{self, Filter},
     usage::{Load, Usage},
 };
-use crate::volumes::{Member, Needs, Resolver};
+use crate::{outdated::is_outdated, volumes::{Member, Needs, Resolver}};
 
 /// A node, with the slots that it has been asked to take.
 pub(crate) struct Room<'a> {
@@ -35,7 +35,7 @@ impl<'a> Room<'a> {
     pub fn take(&mut self, template: &v1::Template, slot: u64) -> Result<(), Filter> {
         let (state, id) = (self.state, self.node);
         let (node, service) = state.node(id).zip(ServiceId::from_slice(&template.service_id).ok()).ok_or(Filter::Available)?;
-        filter::check_node(state, template, node)?;
+        filter::check_node_for_replacement(state, template, id)?;
         if state.tasks_of_slot(service, Slot::Number(slot)).any(|(_, task)| task.is_active() && task.node() == Some(id)) {
             return Ok(());
         }
@@ -56,7 +56,8 @@ impl<'a> Room<'a> {
 /// The nodes that suit a slot and the `others` of its group. One that fits on none of the remaining nodes is left out.
 pub(super) fn suiting(state: &State, tables: &Tables, first: Member<'_>, needs: &Needs, others: &[Member<'_>]) -> BTreeSet<NodeId> {
     let room = |node: NodeId| Room { state, node, usage: tables.load_without(node, first.0, &[]).usage, taken: BTreeMap::new() };
-    let mut rooms: Vec<Room<'_>> = state.nodes().map(|(id, _)| id).filter(|id| needs.allows(*id)).map(room).collect();
+    let nodes = state.nodes().filter(|(id, node)| needs.allows(*id) && !is_outdated(state, node));
+    let mut rooms: Vec<Room<'_>> = nodes.map(|(id, _)| room(id)).collect();
     rooms.retain_mut(|room| room.take(first.0, first.1).is_ok());
     for (template, slot) in others {
         if rooms.len() <= 1 {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{
     v1::{self, Availability, PendingDetail},
-    volumes::{MAY_BE_EMPTY_LABEL, VOLUMES_LEVEL},
+    volumes::MAY_BE_EMPTY_LABEL,
 };
 use rcon_state::State;
 use rcon_types::NodeId;
@@ -221,7 +221,7 @@ impl Advice<'_> {
         let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
         // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.
         let is_accepted = |target: &NodeId| {
-            state.feature_level() < VOLUMES_LEVEL || super::begin_move(state, name, &node.to_string(), *target, 0).is_ok()
+            super::begin_move(state, name, &node.to_string(), *target, 0).is_ok()
         };
         let is_free = |target: &NodeId| {
             is_movable
@@ -251,7 +251,7 @@ impl Advice<'_> {
             let other = self.name(name, *other);
             remedies.push(format!("make room for a move by deleting the old copy with `rconctl volume rm --node {other} {name}`"));
         }
-        if target.is_none() && !targets.is_empty() && (!others.is_empty() || why.is_none()) && state.feature_level() >= VOLUMES_LEVEL {
+        if target.is_none() && !targets.is_empty() && (!others.is_empty() || why.is_none()) {
             remedies.push(format!("give this service a new, empty volume with `rconctl volume forget{option} --service {service} {name}`"));
         }
         if remedies.is_empty() {
@@ -276,7 +276,7 @@ impl Advice<'_> {
         if self.state.volume_inventory(node).is_none() {
             return no_node(
                 &format!("the slot needs a new volume `{name}`, and node {host} may still have an old one"),
-                "upgrade rcond there, so that it reports its volumes: `rconctl node ls` shows its version".to_owned(),
+                "start rcond there, so that it reports its volumes: `rconctl node ls` shows its status".to_owned(),
             );
         }
         if self.state.reported_volume(name, node).is_none_or(|there| !there.has_files())
@@ -319,9 +319,6 @@ impl Advice<'_> {
     /// How to go on without the copy on this node.
     fn replacement(&self, name: &str, lost: NodeId) -> String {
         let state = self.state;
-        if state.feature_level() < VOLUMES_LEVEL {
-            return format!("upgrade rcond on all managers (`rconctl node ls` shows their versions) to be able to replace volume `{name}`");
-        }
         if let Some(advice) = super::standby::promotion_advice(state, name, lost) {
             return advice;
         }

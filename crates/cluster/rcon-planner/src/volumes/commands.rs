@@ -200,7 +200,7 @@ impl<'a> Change<'a> {
         let (state, name, edited) = (self.state, self.name, &mut self.decision.edit.copies);
         let is_unchanged = |copy: &&v1::VolumeCopy| !edited.iter().any(|new| new.name == name && new.node_id == copy.node_id);
         let unchanged: Vec<&v1::VolumeCopy> = state.volume_copies(name).map(|(_, copy)| copy).filter(is_unchanged).collect();
-        let has_successor = |old: &v1::VolumeCopy| unchanged.iter().any(|copy| copy.is_current() && is_original_of(state, old, copy));
+        let has_successor = |old: &v1::VolumeCopy| unchanged.iter().any(|copy| copy.is_current() && is_original_of(old, copy));
         let kept = unchanged.iter().filter(|old| old.moved_generation.is_some() && !has_successor(old));
         edited.extend(kept.map(|old| obsolete(state, old)));
     }
@@ -214,7 +214,7 @@ impl<'a> Change<'a> {
                 state.nodes().filter(|(_, node)| check_node(state, template, node).is_ok()).map(|(id, _)| id).collect();
             let is_given_up = |node: &&NodeId| edit.copies.iter().any(|copy| copy.node() == Some(**node));
             let is_taken = |node: &NodeId| {
-                state.reported_volume(name, *node).is_some_and(|there| there.has_data() || !state.has_copy_ids())
+                state.reported_volume(name, *node).is_some_and(v1::NodeVolume::has_data)
                     && (is_given_up(&node) || state.volume_copy(name, *node).is_some())
             };
             if let Some(node) = fitting.iter().find(is_given_up).filter(|_| fitting.iter().all(is_taken)) {
@@ -271,7 +271,7 @@ pub(super) fn record(state: &State, name: &str, node: NodeId) -> v1::VolumeCopy 
 
 pub(super) fn obsolete(state: &State, copy: &v1::VolumeCopy) -> v1::VolumeCopy {
     let reported = copy.node().and_then(|node| state.reported_volume(&copy.name, node));
-    let may_have_unreported_files = reported.map_or(copy.created_ms == 0, |volume| state.has_copy_ids() && !volume.has_files());
+    let may_have_unreported_files = reported.map_or(copy.created_ms == 0, |volume| !volume.has_files());
     v1::VolumeCopy {
         id: copy.id,
         stored_id: copy.stored_id,
@@ -371,7 +371,7 @@ fn reported_volume<'a>(state: &'a State, name: &str, node: NodeId) -> Result<&'a
     let host = node_name(state, name, node);
     if state.volume_inventory(node).is_none() {
         let failure = Failure::new(FailureKind::FailedPrecondition, format!("node {host} has not reported its volumes"));
-        return Err(failure.hint("start rcond on that node, or upgrade it if `rconctl node ls` shows an older version"));
+        return Err(failure.hint("start rcond on that node; `rconctl node ls` shows its status"));
     }
     state.reported_volume(name, node).ok_or_else(|| {
         Failure::new(FailureKind::NotFound, format!("node {host} has no volume `{name}`"))

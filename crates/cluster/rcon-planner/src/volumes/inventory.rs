@@ -14,8 +14,8 @@ pub fn inventory_update(state: &State, node: NodeId, report: &v1::ReportVolumesR
     let known = stored.into_iter().flat_map(|inventory| inventory.volumes());
     let mut removed: Vec<String> =
         known.filter(|known| !reported.contains_key(known.name.as_str())).map(|known| known.name.clone()).collect();
-    let storable = reported.into_values().map(|volume| storable(state, volume.clone()));
-    let mut changed: Vec<v1::NodeVolume> = storable.filter(|volume| state.reported_volume(&volume.name, node) != Some(volume)).collect();
+    let is_changed = |volume: &&v1::NodeVolume| state.reported_volume(&volume.name, node) != Some(*volume);
+    let mut changed: Vec<v1::NodeVolume> = reported.into_values().filter(is_changed).cloned().collect();
     let count = removed.len() + changed.len();
     let is_awaited = state.awaits_volume_report(node);
     if count == 0 && !is_awaited && stored.is_some_and(|stored| (stored.epoch, stored.truncated) == (state.epoch(), report.truncated)) {
@@ -31,13 +31,4 @@ pub fn inventory_update(state: &State, node: NodeId, report: &v1::ReportVolumesR
         changed,
         removed,
     })
-}
-
-/// Without what the cluster's feature level drops, which would count as a change in every report.
-fn storable(state: &State, mut volume: v1::NodeVolume) -> v1::NodeVolume {
-    if !state.has_copy_ids() {
-        (volume.copy_id, volume.imported) = (0, false);
-        volume.uses.iter_mut().for_each(|used| used.generation = None);
-    }
-    volume
 }

@@ -66,13 +66,13 @@ pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: O
             continue;
         }
         let Some((name, pattern)) = expand(state, template, &volume.name, slot, node) else { continue };
-        let standby = volume.replication().ok().flatten().filter(|_| state.has_copy_ids());
+        let standby = volume.replication().ok().flatten();
         match volumes.iter_mut().find(|known| known.name == name) {
             Some(known) => (known.writable, known.standby) = (known.writable || !mount.read_only, known.standby.or(standby)),
             None => {
                 let is_bind = volume.is_external() && !volume.is_shared() && tracks_bind(state, &name);
                 let (declared_external, source) = (volume.is_external() && !is_bind, volume.name.clone());
-                let may_be_empty = state.has_copy_ids() && volume.has_flag(MAY_BE_EMPTY_LABEL);
+                let may_be_empty = volume.has_flag(MAY_BE_EMPTY_LABEL);
                 volumes.push(SlotVolume {
                     name,
                     pattern,
@@ -95,12 +95,11 @@ fn has_writer(state: &State, source: &str) -> bool {
         || mounts.any(|(mount, volume)| !mount.read_only && volume.name == source)
 }
 
-/// Nodes before feature level 7 report a bound directory as external, and say nothing of its files.
+/// False while a bound directory is known only as an external volume, which says nothing of its files.
 fn tracks_bind(state: &State, name: &str) -> bool {
-    state.has_copy_ids()
-        && (state.volume_copies(name).any(|(_, copy)| copy.had_files)
+    state.volume_copies(name).any(|(_, copy)| copy.had_files)
             || state.reported_volumes(name).any(|(_, volume)| volume.has_files())
-            || !state.reported_volumes(name).any(|(_, volume)| volume.is_external()))
+            || !state.reported_volumes(name).any(|(_, volume)| volume.is_external())
 }
 
 /// The volumes of a task that has a node.

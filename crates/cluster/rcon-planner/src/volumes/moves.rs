@@ -103,8 +103,6 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
     for (copy, volume) in moved.volumes.iter().filter_map(|volume| Some((state.volume_copy(&volume.name, from)?, volume))) {
         let there = record(state, &copy.name, to);
         let exists = copy.exists || volume.generation.is_some();
-        let (moved_from, successor_created_ms) =
-            if state.has_copy_ids() { (id_bytes(from), volume.created_ms) } else { Default::default() };
         edit.copies.push(v1::VolumeCopy {
             node_id: there.node_id,
             hostname: there.hostname,
@@ -113,10 +111,10 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
             id: 0,
             stored_id: 0,
             cloned: false,
-            moved_from,
+            moved_from: id_bytes(from),
             ..at_rest(copy)
         });
-        edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, successor_created_ms, ..obsolete(state, copy) });
+        edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, successor_created_ms: volume.created_ms, ..obsolete(state, copy) });
         let claims = state.claims_on(&copy.name, Some(from));
         edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(to), started: true, ..claim.clone() }));
     }
@@ -140,7 +138,7 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
     }
     if let Some(from) = node_of_original(state, copy) {
         let left = |copy: &&v1::VolumeCopy| {
-            let generation = state.volume_copy(&copy.name, from).filter(|old| is_original_of(state, old, copy))?.moved_generation;
+            let generation = state.volume_copy(&copy.name, from).filter(|old| is_original_of(old, copy))?.moved_generation;
             Some(v1::MovedVolume { name: copy.name.clone(), generation, created_ms: copy.created_ms, ..v1::MovedVolume::default() })
         };
         (answer.from_node_id, answer.volumes) = (id_bytes(from), copies.iter().filter_map(left).collect());

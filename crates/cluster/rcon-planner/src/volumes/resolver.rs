@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::{v1, volumes::VOLUMES_LEVEL};
+use rcon_proto::v1;
 use rcon_state::{Claimed, Slot, State};
 use rcon_types::{NodeId, ServiceId};
 
@@ -13,11 +13,10 @@ use super::{
     lost_history,
     mounts::{self, SlotVolume},
     needs::{Effect, Need, Needs, Obstacle, Place},
-    pins,
     survey::Survey,
     tasks,
 };
-use crate::{constraint, scheduler::check_node};
+use crate::constraint;
 
 /// Works out the needs of the slots of one template. It remembers what all of them share, and so serves for one state only.
 pub(crate) struct Resolver<'a> {
@@ -44,9 +43,6 @@ impl<'a> Resolver<'a> {
         let (state, template) = (self.state, self.template);
         if !mounts::has_named_volumes(template) {
             return Ok(Needs::default());
-        }
-        if state.feature_level() < VOLUMES_LEVEL {
-            return pins::needs(state, template, slot);
         }
         if state.all_pins().next().is_some() {
             return Err(Obstacle::Migrating);
@@ -174,19 +170,17 @@ impl<'a> Resolver<'a> {
         FirstClaim { state, template, slot, volume, name, survey, unreported, tried, must_exist }.place()
     }
 
-    /// Whether the service forbids creating the volume. That cannot be checked while it may run on a node that is too old to report any.
+    /// Whether the service forbids creating the volume.
     fn must_exist(&self, volume: &SlotVolume) -> bool {
         let (state, template) = (self.state, self.template);
         let spec = state.service_by_name(&template.service_name).and_then(|id| state.service(id)?.spec.as_ref());
-        let is_too_old = |node: &v1::Node| node.description.as_ref().is_some_and(|description| description.feature_level < VOLUMES_LEVEL);
         spec.is_some_and(|spec| spec.required_volumes.contains(&volume.source))
-            && !state.nodes().any(|(_, node)| is_too_old(node) && check_node(state, template, node).is_ok())
     }
 
     /// Holds the task of a global service back while no node has a volume that has to exist, or one that it writes to has lost its files.
     pub fn check_global(&self, node: NodeId) -> Result<(), Obstacle> {
         let state = self.state;
-        let needs_files = state.has_copy_ids() && self.template.mode() == v1::ServiceMode::Global;
+        let needs_files = self.template.mode() == v1::ServiceMode::Global;
         for volume in mounts::of_slot(state, self.template, 0, Some(node)) {
             if self.must_exist(&volume) && state.reported_volumes(&volume.name).next().is_none() {
                 return Err(Obstacle::Absent { name: volume.name });
@@ -283,8 +277,8 @@ impl<'a> Resolver<'a> {
         Ok(())
     }
 
-    /// Where an unfinished task of the slot uses the volume without a claim, as one from before feature level 6 may. Bound directories
-    /// had neither pins nor claims before level 7, so for them the last task that ran counts too.
+    /// Where an unfinished task of the slot uses the volume without a claim, as a task in a migrated state may. No bound
+    /// directory there has a claim, so for those the last task that ran counts too.
     fn node_of_unclaimed_use(&self, slot: u64, volume: &SlotVolume) -> Option<NodeId> {
         let state = self.state;
         let uses = |old: &v1::Task, node: NodeId| {

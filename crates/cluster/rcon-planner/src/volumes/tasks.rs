@@ -1,9 +1,6 @@
 //! What the volumes of tasks mean for their assignment, their replacement and their end.
 
-use rcon_proto::{
-    v1::{self, NodeState},
-    volumes::VOLUMES_LEVEL,
-};
+use rcon_proto::v1::{self, NodeState};
 use rcon_state::State;
 use rcon_types::NodeId;
 
@@ -27,7 +24,7 @@ pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1
         wants_standby: volume.standby.is_some(),
     };
     let volumes = || mounts::of_slot(state, template, task.slot, Some(node)).into_iter().map(planned).collect();
-    (task.slot > 0 && state.feature_level() >= VOLUMES_LEVEL).then(|| v1::PlannedVolumes { volumes: volumes() })
+    (task.slot > 0).then(|| v1::PlannedVolumes { volumes: volumes() })
 }
 
 /// The node that the local volumes of a numbered slot are on.

@@ -9,9 +9,6 @@ impl Standbys<'_> {
     /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`]. `None` while there is nothing to do.
     #[must_use]
     pub fn next_edit(self) -> Option<v1::EditVolumes> {
-        if !self.state.has_copy_ids() {
-            return None;
-        }
         let advance = |record| self.advance(record).or_else(|| self.forget_former_nodes(record));
         self.follow_copies().map(store).or_else(|| self.state.replications().find_map(advance)).or_else(|| self.follow_labels().map(store))
     }
