@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rcon_compat::text::id_text;
+use rcon_planner::outdated::Version;
 use rcon_proto::{convert, v1};
 use rcon_types::{Failure, id::NodeKind};
 use serde::Serialize;
@@ -132,6 +133,9 @@ pub struct Node {
     #[serde(skip)]
     pub needs_unique_address: bool,
     pub version: String,
+    /// How its format relates to that of this program.
+    #[serde(skip)]
+    pub format: Version,
     pub cpus: u64,
     pub memory_bytes: u64,
     pub labels: BTreeMap<String, String>,
@@ -147,10 +151,9 @@ impl From<&v1::NodeView> for Node {
         let node = view.node.clone().unwrap_or_default();
         let down = node.state() == v1::NodeState::Down;
         let is_ready = node.state() == v1::NodeState::Ready;
+        let format = Version::of(&node);
         let description = node.description.unwrap_or_default();
         let resources = description.resources.unwrap_or_default();
-        // Older nodes do not describe themselves as behind NAT.
-        let is_behind_nat = description.behind_nat || !view.translated_address.is_empty();
         Self {
             id: id_text::<NodeKind>(&node.id),
             name: description.hostname,
@@ -164,9 +167,10 @@ impl From<&v1::NodeView> for Node {
             down,
             since_ms: node.state_changed_ms,
             availability: convert::availability(node.availability).to_string(),
-            needs_unique_address: is_ready && !is_behind_nat,
+            needs_unique_address: is_ready && !description.behind_nat,
             address: if node.control_address_override.is_empty() { description.control_address } else { node.control_address_override },
             version: description.engine_version,
+            format,
             cpus: resources.nano_cpus / 1_000_000_000,
             memory_bytes: resources.memory_bytes,
             labels: node.labels,

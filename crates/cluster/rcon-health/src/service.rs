@@ -142,7 +142,7 @@ pub struct Task {
     /// Whether it is pending because of a volume. Its error then includes the remedy.
     #[serde(skip)]
     pub waits_for_volume: bool,
-    /// The parts of its error while it is pending, unless the manager is too old to send them.
+    /// The parts of its error while it is pending.
     #[serde(skip)]
     pub pending: Option<v1::PendingDetail>,
     /// How many tasks before it crashed in a row.

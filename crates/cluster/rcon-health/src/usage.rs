@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::Failure;
 use serde::Serialize;
 
 use super::{Message, cluster::Cluster, last_line::LastLines, rate, standalone::Standalone};
@@ -38,7 +38,7 @@ pub struct NodeUsage {
     pub disk_free_bytes: Option<u64>,
     /// Why there is no sample.
     pub error: String,
-    /// The samples in a row that the node has not answered. One that is too old to know the call has answered.
+    /// The samples in a row that the node has not answered.
     #[serde(skip)]
     pub misses: u32,
     /// What its daemon reports as wrong.
@@ -78,9 +78,6 @@ impl Meter {
                     let load = host(before, &sample);
                     self.samples.insert(node.clone(), sample);
                     load
-                }
-                Err(failure) if failure.kind == FailureKind::Unimplemented => {
-                    NodeUsage { error: "its rcond is too old to report its load".to_owned(), ..Default::default() }
                 }
                 Err(failure) => {
                     let misses = earlier.misses.get(&node).map_or(1, |misses| misses.saturating_add(1));
@@ -158,6 +155,8 @@ impl History {
 
 #[cfg(test)]
 mod tests {
+    use rcon_types::FailureKind;
+
     use super::*;
     use crate::service::{Service, Task};
 
@@ -178,19 +177,18 @@ mod tests {
             containers: vec![stats("a"), stats("b")],
             ..Default::default()
         };
-        let failed = |node: &str, kind| (node.to_owned(), Err(Failure::new(kind, "no")));
-        vec![("h1".to_owned(), Ok(sample)), failed("silent", FailureKind::Unavailable), failed("old", FailureKind::Unimplemented)]
+        vec![("h1".to_owned(), Ok(sample)), ("silent".to_owned(), Err(Failure::new(FailureKind::Unavailable, "no")))]
     }
 
     #[test]
-    fn load_comes_from_two_samples_and_an_old_node_is_not_a_silent_one() {
+    fn load_comes_from_two_samples_and_those_of_a_silent_node_are_counted() {
         let mut meter = Meter::default();
         assert!(meter.measure(round(0)).containers.is_empty(), "they are starting");
         let first = meter.measure(round(1));
         assert_eq!((first.nodes["h1"].cpu, first.nodes["h1"].memory, first.containers["a"].cpu), (Some(0.25), Some(0.75), None));
         let second = meter.measure(round(2));
         assert_eq!((second.nodes["h1"].cpu, second.containers["a"].cpu), (Some(0.25), Some(0.5)));
-        assert_eq!((second.nodes["silent"].misses, second.nodes["old"].misses), (3, 0));
+        assert_eq!((second.nodes["silent"].misses, second.nodes["h1"].misses), (3, 0));
     }
 
     #[test]

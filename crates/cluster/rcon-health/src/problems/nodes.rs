@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rcon_planner::outdated::{Version, upgrade_command};
 use rcon_proto::{alerts::DISK_FULL_PERCENT, reachability::summarize};
 
 use super::{
@@ -38,7 +39,7 @@ pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
     let (down, ready): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| node.down);
     let sampled: Vec<(&Node, &NodeUsage)> = ready.iter().filter_map(|node| Some((*node, usage.nodes.get(&node.id)?))).collect();
     let mut problems: Vec<Problem> =
-        [down_nodes(&down), unreachable_managers(cluster), silent_nodes(&sampled)].into_iter().flatten().collect();
+        [down_nodes(&down), unreachable_managers(cluster), silent_nodes(&sampled), outdated_nodes(cluster)].into_iter().flatten().collect();
     for node in cluster.nodes.iter().filter(|node| !node.warning.is_empty()) {
         let title = format!("The managers refused a session of node {}", node.name);
         problems.push(Problem::new(Kind::Node, Warning, title, &node.warning, "Run `rconctl doctor` on that host.").on(&[node]));
@@ -82,6 +83,26 @@ pub fn down_nodes(down: &[&Node]) -> Option<Problem> {
     let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: `rconctl node rm {force}{reference}`.");
     let detail = "The managers get no heartbeat. Replicas move to other nodes, unless a volume or a constraint binds them.";
     Some(Problem { subject: format!("{DOWN}{}", down[0].id), ..Problem::new(Kind::Node, Error, title, detail, remedy).on(down) })
+}
+
+fn outdated_nodes(cluster: &Cluster) -> Option<Problem> {
+    let left = Version::left_behind(&cluster.nodes, |node| node.format);
+    let title = match left[..] {
+        [] => return None,
+        [node] => format!("Node {} needs an upgrade", node.name),
+        _ => format!("{} nodes need an upgrade: {}", left.len(), names(&left)),
+    };
+    let managers: Vec<&Node> = left.iter().copied().filter(|node| node.rank != Rank::Worker).collect();
+    let has_upgraded_manager = managers.len() < cluster.nodes.iter().filter(|node| node.rank != Rank::Worker).count();
+    let effect = match (managers.is_empty(), has_upgraded_manager) {
+        (true, _) => "An outdated node only gets replacements of tasks that no other node can take.".to_owned(),
+        (false, true) => format!("Changes of specifications are refused until these managers are upgraded: {}.", names(&managers)),
+        (false, false) => "Another node has a newer version than the managers.".to_owned(),
+    };
+    let hosts: Vec<&str> = left.iter().map(|node| node.name.as_str()).collect();
+    let remedy = format!("Run {} with the newest rconctl.", upgrade_command(&hosts));
+    let problem = Problem::new(Kind::Node, Warning, title, format!("Containers keep running. {effect}"), remedy);
+    Some(Problem { subject: "upgrade".to_owned(), ..problem.on(&left) })
 }
 
 fn duplicate_addresses(ready: &[&Node]) -> Vec<Problem> {

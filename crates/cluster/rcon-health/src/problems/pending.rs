@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use rcon_types::failure::{Reason, untyped};
+use rcon_types::failure::Reason;
 
 use super::{nodes::names, or};
 use crate::{
@@ -27,10 +27,8 @@ const PENDING_REMEDIES: [(Reason, &str); 7] = [
 /// The reason why a task is pending, and the remedy.
 pub fn explain(cluster: &Cluster, service: &Service, task: &Task) -> (String, String) {
     let error = &task.error;
-    let ((summary, remedy), reasons) = match &task.pending {
-        Some(detail) => ((&*detail.summary, &*detail.remedy), detail.reasons.iter().filter_map(|name| Reason::named(name)).collect()),
-        None => (untyped::split_remedy(error), untyped::pending_reasons(error)),
-    };
+    let (summary, remedy) = task.pending.as_ref().map_or((error.as_str(), ""), |detail| (detail.summary.as_str(), detail.remedy.as_str()));
+    let reasons: Vec<Reason> = task.pending.iter().flat_map(|detail| &detail.reasons).filter_map(|name| Reason::named(name)).collect();
     if task.waits_for_volume {
         return (summary.to_owned(), or(remedy, or(&task.hint, "`rconctl volume ls --cluster` shows the copies of the volume.")));
     }

@@ -1,6 +1,8 @@
 //! Each situation, and the problems that it must and must not raise.
 
-use rcon_proto::v1;
+use rcon_planner::outdated::Version;
+use rcon_proto::{format, v1};
+use rcon_types::failure::Reason;
 
 use super::*;
 use crate::{
@@ -41,6 +43,11 @@ fn with_third_task(state: &'static str, error: &str) -> Cluster {
     cluster
 }
 
+/// The parts of a pending task's error, which has no remedy.
+fn detail(summary: &str, reasons: &[Reason]) -> v1::PendingDetail {
+    v1::PendingDetail { summary: summary.to_owned(), reasons: reasons.iter().map(|reason| reason.name()).collect(), ..Default::default() }
+}
+
 /// Asserts that the problems have these titles, and that each has a remedy with that text in it.
 #[track_caller]
 fn expect(cluster: &Cluster, usage: &Usage, expected: &[(&str, &str)]) {
@@ -59,22 +66,49 @@ fn a_cluster_that_is_well_or_only_starting_tasks_has_no_problem() {
 }
 
 #[test]
+fn the_nodes_that_an_upgrade_has_left_are_one_problem() {
+    let (mut cluster, none) = (healthy(), Usage::default());
+    let worker = |name: &str, feature_level| {
+        let description = Some(v1::NodeDescription { hostname: name.to_owned(), feature_level, ..Default::default() });
+        Node::from(&v1::NodeView { node: Some(v1::Node { description, ..Default::default() }), ..Default::default() })
+    };
+    let refuses_changes = |cluster: &Cluster| for_alerts(cluster, NOW_MS)[0].detail.contains("Changes of specifications are refused");
+    cluster.nodes.push(worker("h4", format::CURRENT));
+    expect(&cluster, &none, &[]);
+
+    cluster.nodes[3] = worker("h4", format::PREVIOUS);
+    expect(&cluster, &none, &[("Node h4 needs an upgrade", "`rconctl swarm provision h4`")]);
+    assert!(!refuses_changes(&cluster));
+    let subject = find(&cluster, &none, NOW_MS).remove(0).subject;
+
+    cluster.nodes[2].format = Version::Older;
+    expect(&cluster, &none, &[("2 nodes need an upgrade: h3, h4", "`rconctl swarm provision h3 h4`")]);
+    assert!(refuses_changes(&cluster));
+    assert_eq!(find(&cluster, &none, NOW_MS)[0].subject, subject, "it stays one alert while the upgrade goes on");
+
+    cluster.nodes[2].format = Version::Same;
+    cluster.nodes[3] = worker("h4", format::CURRENT + 1);
+    expect(&cluster, &none, &[("3 nodes need an upgrade: h1, h2, h3", "`rconctl swarm provision h1 h2 h3`")]);
+    assert!(!refuses_changes(&cluster));
+}
+
+#[test]
 fn nodes_may_share_an_address_only_behind_nat_or_while_one_is_down() {
     let mut cluster = healthy();
-    let worker = |name: &str, behind_nat, translated_address: &[u8], state: v1::NodeState| {
+    let worker = |name: &str, behind_nat, state: v1::NodeState| {
         let (hostname, control_address) = (name.to_owned(), "10.0.0.2:2377".to_owned());
         let description = Some(v1::NodeDescription { hostname, control_address, behind_nat, ..Default::default() });
         let node = Some(v1::Node { description, state: state.into(), ..Default::default() });
-        Node::from(&v1::NodeView { node, translated_address: translated_address.to_vec().into(), ..Default::default() })
+        Node::from(&v1::NodeView { node, ..Default::default() })
     };
     let ready = v1::NodeState::Ready;
-    cluster.nodes.extend([worker("h4", false, &[], ready), worker("h5", true, &[], ready), worker("old", false, &[203, 0, 113, 7], ready)]);
+    cluster.nodes.extend([worker("h4", false, ready), worker("h5", true, ready)]);
     expect(&cluster, &Usage::default(), &[]);
-    cluster.nodes[4] = worker("h5", false, &[], v1::NodeState::Down);
+    cluster.nodes[4] = worker("h5", false, v1::NodeState::Down);
     expect(&cluster, &Usage::default(), &[("Node h5 is down", "node rm")]);
-    cluster.nodes[4] = worker("h5", false, &[], v1::NodeState::Unspecified);
+    cluster.nodes[4] = worker("h5", false, v1::NodeState::Unspecified);
     expect(&cluster, &Usage::default(), &[]);
-    cluster.nodes[4] = worker("h5", false, &[], ready);
+    cluster.nodes[4] = worker("h5", false, ready);
     expect(&cluster, &Usage::default(), &[("Several nodes advertise 10.0.0.2:2377", "--advertise-addr")]);
     // As after `node update --addr`.
     cluster.nodes[4].address = "10.0.0.5:2377".to_owned();
@@ -127,12 +161,14 @@ fn samples_show_silent_nodes_low_memory_and_what_a_daemon_reports() {
 
 #[test]
 fn a_pending_or_stuck_task_has_the_remedy_for_its_reason() {
-    for (reason, remedy) in [
-        ("no suitable node (scheduling constraints not satisfied on 3 nodes)", "--label-add"),
-        ("no suitable node (insufficient resources on 2 nodes; 1 node not available for new tasks)", "--reserve-memory"),
-        ("something new", "service inspect"),
+    for (reasons, remedy) in [
+        (&[Reason::NoSuitableNode, Reason::Constraints][..], "--label-add"),
+        (&[Reason::NoSuitableNode, Reason::InsufficientResources, Reason::NodeUnavailable][..], "--reserve-memory"),
+        (&[][..], "service inspect"),
     ] {
-        expect(&with_third_task("pending", reason), &Usage::default(), &[("Service web runs 2 of 3 tasks", remedy)]);
+        let mut cluster = with_third_task("pending", "no suitable node");
+        cluster.tasks[2].pending = Some(detail("no suitable node", reasons));
+        expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", remedy)]);
     }
     let mut cluster = with_third_task("starting", "");
     cluster.tasks[2].since_ms = 0;
@@ -228,10 +264,13 @@ fn a_task_that_is_bound_to_a_down_node_is_told_to_start_that_node() {
 
     (cluster.tasks[2].state, cluster.tasks[2].waits_for_volume) = ("pending", true);
     cluster.tasks[2].error = "no suitable node (volume `data` is on node h3, which is down); start that node".to_owned();
+    cluster.tasks[2].pending =
+        Some(v1::PendingDetail { remedy: "start that node".to_owned(), ..detail("no suitable node", &[Reason::NoSuitableNode]) });
     assert_eq!(last(&cluster).remedy, "start that node");
 
     cluster.tasks[2].waits_for_volume = false;
     cluster.tasks[2].error = "no suitable node (scheduling constraints not satisfied on 2 nodes)".to_owned();
+    cluster.tasks[2].pending = Some(detail("no suitable node", &[Reason::NoSuitableNode, Reason::Constraints]));
     cluster.services[0].placement.allowed_nodes = vec!["id-h3".to_owned()];
     assert!(last(&cluster).remedy.starts_with("Start h3"));
 
