@@ -46,10 +46,12 @@ impl Version {
     }
 }
 
-/// The command that upgrades these hosts, between backticks.
+/// The command that upgrades these hosts, between backticks. It needs a `manager` among them.
 #[must_use]
-pub fn upgrade_command(hosts: &[&str]) -> String {
-    format!("`rconctl swarm provision {}`", if hosts.len() > NAMED_HOSTS { "HOST…".to_owned() } else { hosts.join(" ") })
+pub fn upgrade_command(manager: Option<&str>, hosts: &[&str]) -> String {
+    let mut named = Vec::from_iter(manager);
+    named.extend(hosts.iter().copied().filter(|host| Some(*host) != manager));
+    format!("`rconctl swarm provision {}`", if named.len() > NAMED_HOSTS { "HOST…".to_owned() } else { named.join(" ") })
 }
 
 /// Checks that an update or a rollback replaces no task that only an outdated node could run.
@@ -87,8 +89,15 @@ pub fn check_update(state: &State, service: &v1::Service, new: &v1::ServiceSpec)
         new.name,
         rcon_types::list::abridged(&hosts, NAMED_HOSTS)
     );
-    let hint = format!("upgrade with {}, or remove a node that is gone with `rconctl node rm`", upgrade_command(&hosts));
+    let hint = format!("{}, or remove a node that is gone with `rconctl node rm`", remedy(state, &hosts));
     Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+}
+
+/// What lets these hosts take new tasks again.
+pub(crate) fn remedy(state: &State, hosts: &[&str]) -> String {
+    let ready = state.managers().filter(|(_, node)| node.state() == v1::NodeState::Ready);
+    let manager = ready.filter_map(|(_, node)| Some(node.description.as_ref()?.hostname.as_str())).min();
+    format!("upgrade rcond with {}", upgrade_command(manager, hosts))
 }
 
 /// Whether a pending task follows another in its slot. The first task of a slot never goes to an outdated node.

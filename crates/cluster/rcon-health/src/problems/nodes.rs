@@ -100,7 +100,8 @@ fn outdated_nodes(cluster: &Cluster) -> Option<Problem> {
         (false, false) => "Another node has a newer version than the managers.".to_owned(),
     };
     let hosts: Vec<&str> = left.iter().map(|node| node.name.as_str()).collect();
-    let remedy = format!("Run {} with the newest rconctl.", upgrade_command(&hosts));
+    let manager = managers.first().copied().or_else(|| cluster.nodes.iter().find(|node| node.rank == Rank::Leader));
+    let remedy = format!("Run {} with the newest rconctl.", upgrade_command(manager.map(|node| node.name.as_str()), &hosts));
     let problem = Problem::new(Kind::Node, Warning, title, format!("Containers keep running. {effect}"), remedy);
     Some(Problem { subject: "upgrade".to_owned(), ..problem.on(&left) })
 }

@@ -77,7 +77,7 @@ fn the_nodes_that_an_upgrade_has_left_are_one_problem() {
     expect(&cluster, &none, &[]);
 
     cluster.nodes[3] = worker("h4", format::PREVIOUS);
-    expect(&cluster, &none, &[("Node h4 needs an upgrade", "`rconctl swarm provision h4`")]);
+    expect(&cluster, &none, &[("Node h4 needs an upgrade", "`rconctl swarm provision h1 h4`")]);
     assert!(!refuses_changes(&cluster));
     let subject = find(&cluster, &none, NOW_MS).remove(0).subject;
 

@@ -3,7 +3,9 @@
 use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
 
 use super::{Context, attempt::Attempt, census::Census, task};
-use crate::{cron::Schedule, outdated::is_outdated, route_exposure::rollback_warning, scheduler::explain_unplaced, spec::update_state, volumes};
+use crate::{
+    cron::Schedule, outdated::is_outdated, route_exposure::rollback_warning, scheduler::explain_unplaced, spec::update_state, volumes,
+};
 
 /// The operation that pauses or rolls back an update with too many failed slots.
 pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {

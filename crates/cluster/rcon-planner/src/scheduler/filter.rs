@@ -32,7 +32,8 @@ pub(crate) enum Filter {
     Outdated,
 }
 
-const OF_NODE: [Filter; 7] = [Filter::Available, Filter::Drivers, Filter::Standbys, Filter::Constraints, Filter::Platform, Filter::Policy, Filter::Outdated];
+const OF_NODE: [Filter; 7] =
+    [Filter::Available, Filter::Drivers, Filter::Standbys, Filter::Constraints, Filter::Platform, Filter::Policy, Filter::Outdated];
 const OF_LOAD: [Filter; 5] =
     [Filter::Resources, Filter::MissingDevices, Filter::ReservedDevices, Filter::HostPorts, Filter::ReplicasPerNode];
 

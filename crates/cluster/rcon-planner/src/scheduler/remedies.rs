@@ -53,11 +53,7 @@ impl Remedies<'_> {
             let is_hard = |filter: &Filter| {
                 matches!(
                     filter,
-                    Filter::Outdated | Filter::MissingDevices
-                        | Filter::Drivers
-                        | Filter::Platform
-                        | Filter::Policy
-                        | Filter::Standbys
+                    Filter::Outdated | Filter::MissingDevices | Filter::Drivers | Filter::Platform | Filter::Policy | Filter::Standbys
                 )
             };
             let effort = (node.state() != NodeState::Ready || obstacles.iter().any(is_hard), obstacles.len());
@@ -107,7 +103,7 @@ impl Remedies<'_> {
         }
         for obstacle in obstacles {
             match obstacle {
-                Filter::Outdated => steps.push(format!("upgrade node {host} with {}", outdated::upgrade_command(&[host.as_str()]))),
+                Filter::Outdated => steps.push(outdated::remedy(self.state, &[host.as_str()])),
                 Filter::Policy => {
                     let step = policy_support::remedy(&host, node.description.as_ref().and_then(|node| node.policy_support.as_ref()));
                     if !steps.contains(&step) {

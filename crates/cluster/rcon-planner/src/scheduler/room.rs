@@ -11,7 +11,10 @@ use super::{
     filter::{self, Filter},
     usage::{Load, Usage},
 };
-use crate::{outdated::is_outdated, volumes::{Member, Needs, Resolver}};
+use crate::{
+    outdated::is_outdated,
+    volumes::{Member, Needs, Resolver},
+};
 
 /// A node, with the slots that it has been asked to take.
 pub(crate) struct Room<'a> {

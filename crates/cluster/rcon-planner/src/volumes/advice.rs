@@ -17,7 +17,7 @@ use super::{
     tasks::is_down,
 };
 use crate::{
-    constraint,
+    constraint, outdated,
     pending_detail::{no_node, waiting},
     scheduler::check_node,
 };
@@ -220,9 +220,7 @@ impl Advice<'_> {
         };
         let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
         // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.
-        let is_accepted = |target: &NodeId| {
-            super::begin_move(state, name, &node.to_string(), *target, 0).is_ok()
-        };
+        let is_accepted = |target: &NodeId| super::begin_move(state, name, &node.to_string(), *target, 0).is_ok();
         let is_free = |target: &NodeId| {
             is_movable
                 && state.reported_volume(name, *target).is_none_or(|there| !there.has_data() && state.volume_copy(name, node).is_some())
@@ -230,6 +228,9 @@ impl Advice<'_> {
         };
         let target = targets.iter().copied().filter(is_free).take(TRIED_DESTINATIONS).find(is_accepted);
         let mut remedies = Vec::new();
+        if state.node(node).is_some_and(|node| outdated::is_outdated(state, node)) {
+            remedies.push(outdated::remedy(state, &[host.as_str()]));
+        }
         let has_standby = state.replication_of(name, node).is_some_and(|record| record.standby().is_some());
         if has_standby && state.node(node).is_some_and(|node| node.availability() == Availability::Drain) {
             remedies.push("wait until the volume has moved to its standby".to_owned());

@@ -98,8 +98,8 @@ fn has_writer(state: &State, source: &str) -> bool {
 /// False while a bound directory is known only as an external volume, which says nothing of its files.
 fn tracks_bind(state: &State, name: &str) -> bool {
     state.volume_copies(name).any(|(_, copy)| copy.had_files)
-            || state.reported_volumes(name).any(|(_, volume)| volume.has_files())
-            || !state.reported_volumes(name).any(|(_, volume)| volume.is_external())
+        || state.reported_volumes(name).any(|(_, volume)| volume.has_files())
+        || !state.reported_volumes(name).any(|(_, volume)| volume.is_external())
 }
 
 /// The volumes of a task that has a node.

@@ -27,9 +27,8 @@ pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -
             let vacated = origin.filter(|node| state.reported_volume(name, *node).is_none());
             // Without a record of a move, only the sole volume of the name can have come from there.
             let is_sole = copies.len() == 1 && state.unrecorded_volumes(name).next().is_none() && state.replication_of(name, to).is_none();
-            let has_come_from = |copy: &v1::VolumeCopy, node: NodeId| {
-                copy.moved_from == id_bytes(node) || (is_sole && copy.moved_from.is_empty())
-            };
+            let has_come_from =
+                |copy: &v1::VolumeCopy, node: NodeId| copy.moved_from == id_bytes(node) || (is_sole && copy.moved_from.is_empty());
             arrived.filter(|copy| vacated.is_some_and(|node| has_come_from(copy, node)))
         }
     })
@@ -37,10 +36,7 @@ pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -
 
 /// The member of the cluster that still holds the original of a moved copy.
 pub(super) fn node_of_original(state: &State, copy: &v1::VolumeCopy) -> Option<NodeId> {
-    state
-        .volume_copies(&copy.name)
-        .find(|(node, old)| state.node(*node).is_some() && is_original_of(old, copy))
-        .map(|(node, _)| node)
+    state.volume_copies(&copy.name).find(|(node, old)| state.node(*node).is_some() && is_original_of(old, copy)).map(|(node, _)| node)
 }
 
 /// Whether a move has made `copy` of `old`, so that it may remove that.

@@ -114,7 +114,11 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
             moved_from: id_bytes(from),
             ..at_rest(copy)
         });
-        edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, successor_created_ms: volume.created_ms, ..obsolete(state, copy) });
+        edit.copies.push(v1::VolumeCopy {
+            moved_generation: volume.generation,
+            successor_created_ms: volume.created_ms,
+            ..obsolete(state, copy)
+        });
         let claims = state.claims_on(&copy.name, Some(from));
         edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(to), started: true, ..claim.clone() }));
     }

@@ -18,7 +18,11 @@ pub(super) fn is_capable(node: &v1::Node) -> bool {
 
 /// Why a node cannot have any image.
 pub(crate) fn check_support(node: &v1::Node) -> Result<(), &str> {
-    let support = node.description.as_ref().and_then(|node| node.standby_support.as_ref()).ok_or("it has not reported whether it supports standbys")?;
+    let support = node
+        .description
+        .as_ref()
+        .and_then(|node| node.standby_support.as_ref())
+        .ok_or("it has not reported whether it supports standbys")?;
     if support.usable { Ok(()) } else { Err(&support.reason) }
 }
 
