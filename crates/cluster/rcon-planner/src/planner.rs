@@ -64,6 +64,12 @@ impl Planner {
         now_ms: u64,
         new_id: &mut dyn FnMut() -> TaskId,
     ) -> Plan<CompactOp> {
+        let migration = volumes::migration(state);
+        if !migration.is_empty() {
+            self.cache = None;
+            let ops = migration.into_iter().map(|edit| CompactOp::Other(Box::new(Op::EditVolumes(edit))));
+            return Plan { ops: ops.collect(), wake_at_ms: None };
+        }
         let clock = Clock { now_ms, leader_since_ms: self.leader_since_ms };
         let cache = match (self.cache.take(), changed) {
             // The migration makes nodes outdated without changing them.
@@ -188,7 +194,6 @@ impl Cache {
 
     fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan<CompactOp> {
         let mut batch = Batch { state, tables: &mut self.tables, new_id, ops: Vec::new() };
-        volumes::migrate_pins(state).into_iter().for_each(|edit| batch.push(Op::EditVolumes(edit)));
         while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
             state.tasks_of_node(node).filter(|(_, task)| task.is_active()).for_each(|(_, task)| batch.push(orphan(task)));
         }

@@ -1,8 +1,7 @@
 //! Decisions about the named volumes of services: where a slot may run, what `volume adopt`, `forget` and `move` write, and what users
 //! are told.
 //!
-//! The state has nodes' inventories, the recorded copies, and the slots' claims on them (`proto/rcon/v1/volume_state.proto`). Below
-//! feature level 6 it has only pins, each of which binds a slot of one service to a node; `pins` has what concerns those.
+//! The state has nodes' inventories, the recorded copies, and the slots' claims on them (`proto/rcon/v1/volume_state.proto`).
 
 mod advice;
 mod commands;
@@ -16,7 +15,6 @@ mod moves;
 mod name_clashes;
 mod needed;
 mod needs;
-mod pins;
 mod resolver;
 mod sharing;
 pub mod standby;
@@ -29,12 +27,11 @@ pub use commands::{Decision, adopt, forget};
 pub use inventory::inventory_update;
 pub(crate) use listing::node_name;
 pub use listing::recorded_copies;
-pub(crate) use mounts::{has_named_volumes, writes_local_volumes};
+pub(crate) use mounts::{has_named_volumes, migration, writes_local_volumes};
 pub use moves::{begin_move, end_move};
 pub use name_clashes::name_clashes;
 pub use needed::{last_standbys, only_copies, services_needing};
 pub(crate) use needs::{Needs, NewClaims, Obstacle};
-pub(crate) use pins::migrate_pins;
 pub(crate) use resolver::Resolver;
 pub(crate) use sharing::{Member, Sharing, deploy_ends_ms};
 pub(crate) use tasks::{bound_node, excludes, has_recorded_volumes, must_stop, planned, uses_recorded_volumes};

@@ -36,7 +36,6 @@ impl Advice<'_> {
     /// `None` for what the leader is about to resolve.
     pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<PendingDetail> {
         Some(match obstacle {
-            Obstacle::Migrating => return None,
             Obstacle::Replication { name, node, .. } if self.is_gone(*node) => self.on_lost_node(name, *node),
             Obstacle::Replication { why, .. } if why.is_empty() => return None,
             Obstacle::Replication { name, why, .. } => waiting(format!("volume `{name}` {why}")),

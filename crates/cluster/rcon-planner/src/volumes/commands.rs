@@ -6,7 +6,7 @@ use rcon_proto::{
     convert::id_bytes,
     v1::{self, VolumeCopyState},
 };
-use rcon_state::State;
+use rcon_state::{State, migrate};
 use rcon_types::{
     Failure, FailureKind, NodeId, VolumeName,
     lookup::{Match, best_matches},
@@ -287,7 +287,7 @@ pub(super) fn obsolete(state: &State, copy: &v1::VolumeCopy) -> v1::VolumeCopy {
 
 pub(super) fn check_ready(state: &State, name: &str) -> Result<(), Failure> {
     name.parse::<VolumeName>().map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
-    if state.all_pins().next().is_some() {
+    if !migrate::has_claims(state) {
         return Err(Failure::new(FailureKind::Unavailable, "the cluster is still recording its volumes after an upgrade").hint("try again"));
     }
     Ok(())

@@ -6,7 +6,7 @@ use rcon_proto::{
     volumes::{MAY_BE_EMPTY_LABEL, is_bind},
 };
 use rcon_rules::task_template::{TaskContext, volume_name};
-use rcon_state::State;
+use rcon_state::{State, migrate};
 use rcon_types::{NodeId, ServiceId, TemplateId, VolumeName};
 
 /// The usual way to give each replica a volume of its own.
@@ -107,12 +107,20 @@ pub(super) fn of_task(state: &State, task: &v1::Task) -> Vec<SlotVolume> {
     state.template_of(task).map(|template| of_slot(state, template, task.slot, task.node())).unwrap_or_default()
 }
 
+/// The edits that a migrated state needs before its volumes can be planned. Usually none.
+pub(crate) fn migration(state: &State) -> Vec<v1::EditVolumes> {
+    migrate::replace_pins(state, &|template, slot, node| {
+        let local = of_slot(state, template, slot, node).into_iter().filter(|volume| !volume.declared_external);
+        local.map(|volume| (volume.name, volume.pattern)).collect()
+    })
+}
+
 /// The template of new tasks of the service with this name.
 pub(super) fn current_template<'a>(state: &'a State, service: &str) -> Option<&'a v1::Template> {
     template_of(state, state.service_by_name(service)?)
 }
 
-pub(super) fn template_of(state: &State, service: ServiceId) -> Option<&v1::Template> {
+fn template_of(state: &State, service: ServiceId) -> Option<&v1::Template> {
     state.template(TemplateId::from_slice(&state.service(service)?.template_id).ok()?)
 }
 

@@ -63,11 +63,8 @@ pub fn only_copies(state: &State, node: NodeId) -> Vec<v1::VolumeView> {
             users.extend((!services.is_empty()).then(|| (volume.name.clone(), services)));
         }
     }
-    for (service, slot, _) in state.all_pins().filter(|(.., pinned)| *pinned == node) {
-        let Some(template) = mounts::template_of(state, service) else { continue };
-        for volume in mounts::of_slot(state, template, slot, Some(node)).into_iter().filter(|volume| !volume.declared_external) {
-            users.entry(volume.name).or_default().push(format!("{}.{slot}", template.service_name));
-        }
+    for claim in mounts::migration(state).into_iter().flat_map(|edit| edit.claims).filter(|claim| claim.node() == Some(node)) {
+        users.entry(claim.name.clone()).or_default().push(claim.slot_name());
     }
     let host = hostname(state, node).unwrap_or_default();
     let view = |(name, slots)| v1::VolumeView { name, slots, node: host.to_owned(), node_id: id_bytes(node), ..Default::default() };

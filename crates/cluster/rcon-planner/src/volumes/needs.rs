@@ -36,8 +36,6 @@ pub(crate) enum Effect {
 /// Why a slot can run on no node, whatever the nodes offer.
 #[derive(Debug, Clone)]
 pub(crate) enum Obstacle {
-    /// The leader is about to replace pins by claims.
-    Migrating,
     Moving {
         name: String,
         from: NodeId,

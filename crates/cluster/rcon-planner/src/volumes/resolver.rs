@@ -44,9 +44,6 @@ impl<'a> Resolver<'a> {
         if !mounts::has_named_volumes(template) {
             return Ok(Needs::default());
         }
-        if state.all_pins().next().is_some() {
-            return Err(Obstacle::Migrating);
-        }
         let mut needs = Needs::default();
         for volume in mounts::of_slot(state, template, slot, None) {
             let (place, effect) = self.place(slot, &volume)?;

@@ -4,10 +4,7 @@ use rcon_proto::v1::{self, NodeState};
 use rcon_state::State;
 use rcon_types::NodeId;
 
-use super::{
-    mounts::{self, SlotVolume},
-    pins,
-};
+use super::mounts::{self, SlotVolume};
 
 /// The volumes that go into the assignment of a task to a node.
 pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1::PlannedVolumes> {
@@ -29,19 +26,16 @@ pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1
 
 /// The node that the local volumes of a numbered slot are on.
 pub(crate) fn bound_node(state: &State, template: &v1::Template, slot: u64) -> Option<NodeId> {
-    pins::of_slot(state, template, slot).or_else(|| {
-        let volumes = mounts::of_slot(state, template, slot, None);
-        let mut claims = volumes.iter().filter_map(|volume| volume.claim(state, &template.service_name, slot));
-        claims.find_map(|claim| claim.node().filter(|node| state.volume_copy(&claim.name, *node).is_some_and(|copy| !copy.external)))
-    })
+    let volumes = mounts::of_slot(state, template, slot, None);
+    let mut claims = volumes.iter().filter_map(|volume| volume.claim(state, &template.service_name, slot));
+    claims.find_map(|claim| claim.node().filter(|node| state.volume_copy(&claim.name, *node).is_some_and(|copy| !copy.external)))
 }
 
 /// Whether one of an assigned task's volumes is being moved, or is not the copy of its slot any more.
 pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
-    let Some((node, template)) = task.node().zip(state.template_of(task)).filter(|_| task.slot > 0) else { return false };
+    let Some(node) = task.node().filter(|_| task.slot > 0) else { return false };
     let is_moving = |volume: &SlotVolume| state.volume_copy(&volume.name, node).is_some_and(|copy| copy.destination().is_some());
-    pins::of_slot(state, template, task.slot).is_some_and(|pin| pin != node)
-        || task.volumes.iter().any(|volume| super::lost_history::replacement(state, &volume.name, node).is_some())
+    task.volumes.iter().any(|volume| super::lost_history::replacement(state, &volume.name, node).is_some())
         || mounts::of_task(state, task)
             .iter()
             .any(|volume| is_moving(volume) || is_superseded(state, task, volume) || super::standby::must_stop(state, task, volume))
