@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod log;
 pub mod specs;
+pub mod upgrade;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use agent::Agent;
 use log::Log;
 use rcon_proto::{
-    levels::feature_level,
+    format,
     v1::{self, Availability, NodeState, ServiceChange, TaskState, UpdateState},
 };
 use rcon_types::TaskId;
@@ -30,12 +31,13 @@ pub struct Cluster {
 impl Cluster {
     /// Nodes `h1` to `hN`.
     pub fn new(nodes: u16) -> Self {
-        Self::at_level(nodes, feature_level())
+        Self::at_format(nodes, format::CURRENT)
     }
 
-    pub fn at_level(nodes: u16, level: u32) -> Self {
+    /// The state and the nodes have this format.
+    pub fn at_format(nodes: u16, format: u32) -> Self {
         let mut cluster =
-            Self { log: Log::at_level(level), agents: BTreeMap::new(), disconnected: BTreeMap::new(), disks: BTreeMap::new() };
+            Self { log: Log::at_format(format), agents: BTreeMap::new(), disconnected: BTreeMap::new(), disks: BTreeMap::new() };
         (1..=nodes).for_each(|node| cluster.add_node(node));
         cluster
     }

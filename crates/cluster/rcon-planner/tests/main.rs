@@ -6,6 +6,7 @@ mod finished_work;
 mod harness;
 mod jobs;
 mod nodes;
+mod outdated;
 mod parsing;
 mod pins;
 mod policy;

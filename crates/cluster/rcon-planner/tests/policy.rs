@@ -8,7 +8,7 @@ use rcon_types::NetworkId;
 
 use crate::harness::{Cluster, specs::*};
 
-/// `h1` enforces all lists. `h2` has a release without network policy.
+/// `h1` enforces all lists. `h2` has not reported that it enforces any.
 fn mixed_cluster() -> Cluster {
     let mut cluster = Cluster::new(2);
     set_support(&mut cluster, 1, true);

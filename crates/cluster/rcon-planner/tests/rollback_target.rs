@@ -50,15 +50,16 @@ fn a_new_secret_during_an_unfinished_update_keeps_the_rollback_target() {
 }
 
 #[test]
-fn a_failed_specification_is_no_rollback_target_from_feature_level_6_on() {
-    for (level, expected) in [(5, web(2).image("missing")), (6, web(2))] {
-        let mut cluster = Cluster::at_level(1, level);
-        cluster.create(web(2));
-        cluster.run(10);
+fn a_failed_specification_is_no_rollback_target_except_in_the_log_of_an_old_format() {
+    for (is_old, expected) in [(true, web(2).image("missing")), (false, web(2))] {
+        let mut cluster = Cluster::running(1, web(2));
         cluster.update(web(2).image("missing"));
         cluster.run(10);
+        if is_old {
+            cluster.store_as(crate::harness::upgrade::WITH_PINS);
+        }
         cluster.update(web(2).image("v3"));
-        assert_eq!(cluster.service().previous_spec, Some(expected.0), "level {level}");
+        assert_eq!(cluster.service().previous_spec, Some(expected.0), "old format: {is_old}");
     }
 }
 

@@ -63,20 +63,6 @@ fn a_pending_task_starts_when_a_node_gains_what_it_needs() {
 }
 
 #[test]
-fn an_older_node_gets_no_tasks_and_the_reason_says_so() {
-    let mut cluster = Cluster::new(1);
-    cluster.log.describe_node(1, |description| description.feature_level = 2);
-    cluster.create(web(1));
-    cluster.create(global().named("agent"));
-    assert!(cluster.run(5).is_empty());
-    let reason = "no suitable node (rcond is too old for services on 1 node: upgrade it); upgrade rcond on node h1 (`rconctl node ls` shows \
-                  its version)";
-    assert_eq!(cluster.pending_reasons(), [reason]);
-    cluster.log.describe_node(1, |description| description.feature_level = 3);
-    assert_eq!(cluster.run(5), ["1 up 1 v1", "1 up h1 v1"]);
-}
-
-#[test]
 fn constraints_select_nodes() {
     let by_id = format!("node.id=={}", node_id(3));
     for (constraint, expected) in [

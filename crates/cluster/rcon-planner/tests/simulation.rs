@@ -74,7 +74,7 @@ fn the_simulation_finds_planted_bugs() {
         (Scenario::Placement, Bug::IgnoresParallelism, invariants::PARALLELISM),
         (Scenario::Placement, Bug::OverstatesCapacity, invariants::RESERVATIONS),
         (Scenario::Placement, Bug::LosesRestarts, invariants::CONVERGENCE),
-        (Scenario::Upgrade, Bug::ForgetsPins, invariants::NEVER_EMPTY),
+        (Scenario::Volumes, Bug::IgnoresRivals, invariants::ONE_WRITER),
         (Scenario::Volumes, Bug::OmitsVolumes, invariants::NO_SPINNING),
     ] {
         let found = first_violation(scenario, bug);
@@ -83,18 +83,12 @@ fn the_simulation_finds_planted_bugs() {
 }
 
 #[test]
-fn the_simulation_fails_with_pins_and_with_nodes_that_hold_no_task_back() {
-    for (bug, invariant) in [(Bug::HasOnlyPins, invariants::NEVER_EMPTY), (Bug::IgnoresRivals, invariants::ONE_WRITER)] {
-        let found = first_violation(Scenario::Volumes, bug);
-        assert_eq!(found.as_ref().map(|violation| violation.invariant), Some(invariant), "{bug:?}: {found:?}");
-    }
-}
-
-#[test]
-fn the_simulation_fails_with_copies_that_have_no_id_and_with_prunes_that_ask_no_manager() {
-    for (bug, invariant) in
-        [(Bug::HasNoIds, invariants::NEVER_EMPTY), (Bug::HasNoIds, invariants::RIGHT_COPY), (Bug::PrunesUnasked, invariants::NEVER_PRUNED)]
-    {
+fn the_simulation_fails_with_lost_or_wrong_claims_and_with_prunes_that_ask_no_manager() {
+    for (bug, invariant) in [
+        (Bug::ForgetsVolumes, invariants::NEVER_EMPTY),
+        (Bug::SwapsClaims, invariants::RIGHT_COPY),
+        (Bug::PrunesUnasked, invariants::NEVER_PRUNED),
+    ] {
         let mut violations = (0..40).filter_map(|seed| episode(seed, Scenario::Disks, Some(bug)).err());
         assert!(violations.any(|violation| violation.invariant == invariant), "{bug:?}: {invariant}");
     }

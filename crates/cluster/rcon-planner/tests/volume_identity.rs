@@ -1,14 +1,11 @@
 //! A copy is recognised by its id, and an empty volume is neither taken for it nor in the way.
 
 use rcon_planner::volumes::{only_copies, services_needing};
-use rcon_proto::{
-    v1::{self, VolumeContent},
-    volumes::{COPY_IDS_LEVEL, VOLUMES_LEVEL},
-};
+use rcon_proto::v1::{self, VolumeContent};
 use rcon_state::Claimed;
 
 use crate::{
-    harness::{Cluster, log::node_id, specs::*},
+    harness::{Cluster, log::node_id, specs::*, upgrade::WITHOUT_IDS},
     volumes::{assert_pending, crowd},
 };
 
@@ -128,12 +125,18 @@ fn an_external_volume_that_no_node_has_holds_the_task_back() {
 #[test]
 fn a_bound_directory_ties_its_slot_and_has_one_writer_also_if_it_is_older_than_the_upgrade() {
     let spec = bound().start_first();
-    for level in [VOLUMES_LEVEL, COPY_IDS_LEVEL] {
-        let mut cluster = Cluster::at_level(2, level);
-        cluster.create(spec.clone());
-        cluster.run(10);
+    for is_older in [true, false] {
+        let mut cluster = Cluster::running(2, spec.clone());
         (1..=2).for_each(|node| cluster.put_volume(node, "data", VolumeContent::Data));
-        cluster.edit_cluster(|cluster| cluster.feature_level = COPY_IDS_LEVEL);
+        if is_older {
+            cluster.store_as(WITHOUT_IDS);
+            cluster.log.edit_stored(|snapshot| {
+                let volumes = snapshot.volumes.as_mut().unwrap();
+                (volumes.copies, volumes.claims) = (Vec::new(), Vec::new());
+                snapshot.tasks.iter_mut().for_each(|task| task.volumes.clear());
+            });
+            cluster.upgrade();
+        }
         crowd(&mut cluster, 1);
         cluster.update(spec.clone().image("v2"));
         assert_eq!(cluster.run(10), ["1 down 1 v1", "2 up 1 v2"]);
@@ -142,17 +145,16 @@ fn a_bound_directory_ties_its_slot_and_has_one_writer_also_if_it_is_older_than_t
 }
 
 #[test]
-fn a_copy_of_level_6_gets_its_id_without_a_restart_once_its_node_can_store_it() {
-    let mut cluster = Cluster::at_level(1, VOLUMES_LEVEL);
-    cluster.create(db(1));
-    cluster.run(10);
+fn a_stored_copy_gets_its_id_without_a_restart_once_its_node_can_store_it() {
+    let mut cluster = Cluster::running(1, db(1));
+    cluster.store_as(WITHOUT_IDS);
     let copy = |cluster: &Cluster| cluster.log.state.volume_copy("data", node_id(1)).unwrap().clone();
-    assert_eq!((copy(&cluster).id, copy(&cluster).had_files), (0, false), "older managers have the same record");
-    cluster.edit_cluster(|cluster| cluster.feature_level = COPY_IDS_LEVEL);
+    assert_eq!((copy(&cluster).id, copy(&cluster).had_files), (0, false));
+    cluster.log.migrate();
     assert!(cluster.run(5).is_empty());
     let issued = copy(&cluster);
     assert!(issued.id != 0 && issued.had_files && issued.stored_id == 0, "{issued:?}");
-    cluster.log.describe_node(1, |node| node.feature_level = COPY_IDS_LEVEL);
+    cluster.log.upgrade_node(1);
     assert!(cluster.run(5).is_empty());
     assert_eq!([copy(&cluster).stored_id, cluster.disks[&1]["data"].copy_id], [issued.id; 2]);
 }

@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 
 use rcon_planner::{Planner, status_after, validate};
 use rcon_proto::{
-    Message,
     convert::{self, id_bytes},
-    levels::{Replicated, feature_level, without_newer},
-    services::SERVICES_LEVEL,
+    format,
     v1::{self, NodeState, ServiceChange, op::Op},
 };
-use rcon_state::{ObjectKey, State};
+use rcon_state::{ObjectKey, State, migrate};
 use rcon_types::{Id, NetworkId, NodeId, id::Kind};
 
 /// Monday, 1 January 2024, 00:00 UTC.
@@ -28,8 +26,6 @@ pub struct Log {
     pub wake_at_ms: Option<u64>,
     /// The leader's operations so far.
     pub planned: usize,
-    /// The feature level of the nodes that are added.
-    pub node_level: u32,
     planner: Planner,
     leader_since_ms: u64,
     changed: Option<BTreeSet<ObjectKey>>,
@@ -51,11 +47,11 @@ fn prefix(text: &str) -> Option<v1::Prefix> {
 
 impl Log {
     pub fn new() -> Self {
-        Self::at_level(SERVICES_LEVEL)
+        Self::at_format(format::CURRENT)
     }
 
-    /// A cluster of this feature level, whose nodes have it too.
-    pub fn at_level(level: u32) -> Self {
+    /// A cluster of this format. A new node has the format of the state.
+    pub fn at_format(format: u32) -> Self {
         let (state, planner) = (State::new(), Planner::new(0));
         let mut log = Self {
             state,
@@ -63,7 +59,6 @@ impl Log {
             compares_plans: true,
             wake_at_ms: None,
             planned: 0,
-            node_level: level,
             planner,
             leader_since_ms: 0,
             changed: None,
@@ -73,7 +68,7 @@ impl Log {
         let cluster = v1::Cluster {
             id: vec![7; 16].into(),
             epoch: 1,
-            feature_level: level,
+            feature_level: format,
             default_address_pools: prefix("10.0.0.0/8").into_iter().collect(),
             subnet_length: 24,
             ipv6_pool: prefix("fd00:1:2::/48"),
@@ -95,15 +90,12 @@ impl Log {
         ops.chunks(500).for_each(|ops| self.try_apply(ops).unwrap());
     }
 
-    /// Applies one transaction, without the fields that are newer than the cluster's feature level, as the real log does.
+    /// Applies one transaction.
     pub fn try_apply(&mut self, ops: &[Op]) -> Result<(), v1::Rejected> {
         self.index += 1;
         let ops = ops.iter().map(|op| v1::Op { op: Some(op.clone()) }).collect();
         let id = u128::from(self.index).to_be_bytes().to_vec().into();
-        let mut txn = v1::Txn { id, time_ms: self.now_ms, preconditions: Vec::new(), ops };
-        if let Some(level) = self.state.cluster().map(|cluster| cluster.feature_level).filter(|level| *level < feature_level()) {
-            txn = v1::Txn::decode(without_newer(Replicated::Txn, txn.encode_to_vec().into(), level).unwrap()).unwrap();
-        }
+        let txn = v1::Txn { id, time_ms: self.now_ms, preconditions: Vec::new(), ops };
         let outcome = self.state.apply(self.index, &txn).unwrap();
         if let Some(changed) = &mut self.changed {
             changed.extend(outcome.dirty.keys);
@@ -117,6 +109,23 @@ impl Log {
         self.state = State::from_snapshot(backup.snapshot()).unwrap();
         self.apply(vec![Op::PutCluster(cluster)]);
         self.change_leader();
+    }
+
+    /// Changes the state in a way that no operation can.
+    pub fn edit_stored(&mut self, edit: impl FnOnce(&mut v1::StateSnapshot)) {
+        let mut snapshot = self.state.snapshot();
+        edit(&mut snapshot);
+        self.state = State::from_snapshot(snapshot).unwrap();
+        self.forget_changes();
+    }
+
+    /// Gives the state the current format, as the leader does when the last manager is upgraded.
+    pub fn migrate(&mut self) {
+        self.apply(Vec::from_iter(migrate::next(&self.state).map(Op::PutCluster)));
+    }
+
+    pub fn upgrade_node(&mut self, number: u16) {
+        self.describe_node(number, |description| description.feature_level = format::CURRENT);
     }
 
     /// Whether anything was written since the last plan.
@@ -205,7 +214,7 @@ impl Log {
             hostname: format!("h{number}"),
             architecture: "x86_64".into(),
             control_address: format!("192.0.{}.{}:2377", number / 256, number % 256),
-            feature_level: self.node_level,
+            feature_level: self.state.feature_level(),
             resources: Some(v1::Resources { nano_cpus: 2, memory_bytes: NODE_MEMORY, ..Default::default() }),
             ..Default::default()
         };

@@ -4,7 +4,6 @@ use rcon_planner::volumes::{self, Decision};
 use rcon_proto::{
     convert::id_bytes,
     v1::{self, VolumeContent, op::Op},
-    volumes::VOLUMES_LEVEL,
 };
 use rcon_types::Failure;
 
@@ -40,7 +39,7 @@ impl Cluster {
         self.log.apply(vec![Op::RemoveService(self.log.service(name).id.clone())]);
     }
 
-    /// Changes the cluster object, such as its epoch or its feature level.
+    /// Changes the cluster object, such as its epoch.
     pub fn edit_cluster(&mut self, edit: impl FnOnce(&mut v1::Cluster)) {
         let mut cluster = self.log.state.cluster().unwrap().clone();
         edit(&mut cluster);
@@ -122,9 +121,7 @@ impl Cluster {
             }
             let report = v1::ReportVolumesRequest { volumes: disk.values().cloned().collect(), truncated: false };
             let update = volumes::inventory_update(&self.log.state, node_id(*node), &report);
-            self.log.apply(
-                update.filter(|_| self.log.state.feature_level() >= VOLUMES_LEVEL).map(Op::UpdateVolumeInventory).into_iter().collect(),
-            );
+            self.log.apply(Vec::from_iter(update.map(Op::UpdateVolumeInventory)));
         }
     }
 

@@ -2,6 +2,12 @@
 
 use rcon_proto::v1::{self, TaskCause, TaskState, op::Op};
 
+use super::workloads::PER_REPLICA;
+use crate::harness::log::Log;
+
+/// By then the replicas have written to their volumes.
+const SWAP_STEP: u64 = 40;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
     /// The new task of an update starts before the old one has stopped.
@@ -10,23 +16,36 @@ pub enum Bug {
     IgnoresParallelism,
     /// Nodes seem to have more memory than they do.
     OverstatesCapacity,
-    /// A slot loses its pin with each new task.
-    ForgetsPins,
     /// A task that failed gets no successor.
     LosesRestarts,
     /// Assignments lack their volumes, so the state machine skips them.
     OmitsVolumes,
-    /// The cluster stays at feature level 5.
-    HasOnlyPins,
-    /// Nodes start a task whatever else runs there, as those of feature level 5 do.
+    /// The leader knows no volume of any node.
+    ForgetsVolumes,
+    /// Nodes start a task whatever else runs there.
     IgnoresRivals,
-    /// The cluster stays at feature level 6, where a creation time identifies a copy.
-    HasNoIds,
-    /// A prune removes every volume that no container has, as on nodes of feature level 6.
+    /// Two replicas get each other's claims.
+    SwapsClaims,
+    /// A prune removes every volume that no container has.
     PrunesUnasked,
 }
 
 impl Bug {
+    pub fn corrupt_state(self, log: &mut Log, step: u64) {
+        match self {
+            Self::ForgetsVolumes => log.edit_stored(|snapshot| {
+                let Some(volumes) = &mut snapshot.volumes else { return };
+                (volumes.copies, volumes.claims) = (Vec::new(), Vec::new());
+                volumes.inventories.iter_mut().for_each(|inventory| inventory.volumes.clear());
+            }),
+            Self::SwapsClaims if step == SWAP_STEP => log.edit_stored(|snapshot| {
+                let claims = snapshot.volumes.iter_mut().flat_map(|volumes| &mut volumes.claims);
+                claims.filter(|claim| claim.name == PER_REPLICA && claim.slot <= 2).for_each(|claim| claim.slot = 3 - claim.slot);
+            }),
+            _ => {}
+        }
+    }
+
     pub fn corrupt_plan(self, ops: Vec<Op>) -> Vec<Op> {
         let corrupt = |op: Op| {
             let task = match &op {
@@ -39,9 +58,6 @@ impl Bug {
             match (self, task.origin.as_ref().unwrap().cause()) {
                 (Self::StartsWithoutWaiting, TaskCause::Update) => {
                     vec![Op::CreateTask(v1::Task { desired_state: TaskState::Running.into(), ..task.clone() })]
-                }
-                (Self::ForgetsPins, _) => {
-                    vec![Op::PinSlot(v1::SlotPin { service_id: task.service_id.clone(), slot: task.slot, ..Default::default() }), op]
                 }
                 (Self::LosesRestarts, TaskCause::Restart) => Vec::new(),
                 _ => vec![op],

@@ -11,7 +11,7 @@ use super::{
     bugs::Bug,
     data::slots_of,
     host::{Host, Volume},
-    workloads::{PER_REPLICA, SECRET, Scenario, VOLUMES, Workload, first_name, other_name},
+    workloads::{PER_REPLICA, SECRET, VOLUMES, Workload, first_name, other_name},
     world::World,
 };
 use crate::harness::{log::node_id, specs::Spec};
@@ -20,15 +20,12 @@ impl World {
     /// The first deployment. Now and then the database's files have been imported before it.
     pub fn deploy(&mut self) {
         self.rotate_secret();
-        if self.has_claims() && self.random.one_in(3) {
+        if self.random.one_in(3) {
             let number = self.random_host(|_| true).unwrap();
             self.import("data", number).unwrap();
             self.data.keep_imported("data", self.hosts[&number].volumes["data"].files.unwrap());
         }
-        // Without claims a guest is placed anywhere, which would hide all other ways to an empty volume.
-        let has_claims = self.has_claims();
-        self.workloads.retain(|workload| !workload.is_guest || self.bug != Some(Bug::HasOnlyPins));
-        for workload in self.workloads.clone().iter().filter(|workload| !workload.is_guest || has_claims) {
+        for workload in &self.workloads.clone() {
             self.create_service(workload, false);
         }
     }
@@ -46,17 +43,14 @@ impl World {
 
     pub fn change_service(&mut self) {
         let workload = self.random.choose(&self.workloads).unwrap().clone();
-        let is_careful = self.is_before_upgrade();
-        let may_be_renamed = self.scenario != Scenario::Placement && ["db", "store"].contains(&workload.spec.0.name.as_str());
+        let may_be_renamed = !self.scenario.is_placement() && ["db", "store"].contains(&workload.spec.0.name.as_str());
         let Some(service) = workload.service(&self.log.state).cloned() else {
             let is_renamed = may_be_renamed && self.random.one_in(2);
-            if !is_careful {
-                self.create_service(&workload, is_renamed);
-            }
+            self.create_service(&workload, is_renamed);
             return;
         };
         let spec = Spec(service.spec.clone().unwrap());
-        let excess = if self.scenario == Scenario::Placement { 4 } else { 1 };
+        let excess = if self.scenario.is_placement() { 4 } else { 1 };
         let (change, spec) = match (self.random.below(14), service.previous_spec) {
             (0, Some(previous)) => (ServiceChange::Rollback, Spec(previous)),
             (1, _) => (ServiceChange::Rebalance, spec),
@@ -65,18 +59,16 @@ impl World {
                 (ServiceChange::Update, spec.with(|spec| spec.replicas = spec.replicas.map(|_| replicas)))
             }
             (5, _) => (ServiceChange::Update, spec.placement(|placement| placement.platforms = vec!["linux/amd64".into()])),
-            (6..8, _) if !is_careful && !workload.spec.0.task.as_ref().unwrap().container.as_ref().unwrap().mounts.is_empty() => {
+            (6..8, _) if !workload.spec.0.task.as_ref().unwrap().container.as_ref().unwrap().mounts.is_empty() => {
                 let mut mounts = workload.spec.0.task.unwrap().container.unwrap().mounts;
                 mounts.retain(|_| !self.random.one_in(3));
                 let spec = spec.container(|container| container.mounts = mounts);
                 // With a bad image, the update may be rolled back.
                 (ServiceChange::Update, if self.random.one_in(3) { spec.image("crash") } else { spec })
             }
-            (8, _) if !is_careful => {
+            (8, _) => {
                 self.note(|| format!("service rm {}", spec.0.name));
-                if !self.propose(Op::RemoveService(service.id)) {
-                    return;
-                }
+                self.log.apply(vec![Op::RemoveService(service.id)]);
                 let is_renamed = may_be_renamed && self.random.one_in(2);
                 if self.random.one_in(2) {
                     self.create_service(&workload, is_renamed);
@@ -94,15 +86,7 @@ impl World {
             let (image, mounts) = (&task.container.as_ref().unwrap().image, task.local_volumes().collect::<Vec<_>>());
             format!("{change:?} {}: {:?} of {image} with {mounts:?}", spec.0.name, spec.0.replicas)
         });
-        self.propose(self.log.update_op(change, spec.into()));
-    }
-
-    /// Whether a change of a service was applied. Only pins that await their migration may keep it from that.
-    fn propose(&mut self, op: Op) -> bool {
-        let Err(rejected) = self.log.try_apply(&[op]) else { return true };
-        assert!(rejected.kind() == v1::RejectedKind::Conflict && self.log.state.all_pins().next().is_some(), "{rejected:?}");
-        self.note(|| rejected.message);
-        false
+        self.log.change(change, spec.into());
     }
 
     /// Gives the secret a new version, which updates its services.

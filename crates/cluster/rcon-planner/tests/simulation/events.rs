@@ -2,13 +2,11 @@
 
 use rcon_proto::{
     convert::id_bytes,
-    levels::feature_level,
     v1::{self, Availability, op::Op},
 };
 use rcon_types::NodeId;
 
 use super::{
-    bugs::Bug,
     host::{Host, Power},
     invariants::Violation,
     workloads::Scenario,
@@ -61,9 +59,7 @@ impl World {
             128 if is_member => self.remove_node(node_id(node)),
             129..135 => self.random.choose(self.former_nodes()).into_iter().for_each(|node| self.remove_node(node)),
             135..137 => self.rotate_secret(),
-            137..139 if self.is_before_upgrade() && self.bug != Some(Bug::ForgetsPins) => self.upgrade(),
-            137..139 if self.scenario == Scenario::UpgradeToIds && !self.log.state.has_copy_ids() => self.upgrade(),
-            _ if !self.has_claims() => {}
+            137..139 | 188..194 if self.scenario.is_upgrade() && is_member => self.upgrade(node),
             139..143 => {
                 self.note(|| "backup".to_owned());
                 self.backup = Some((self.log.state.clone(), self.data.clone()));
@@ -127,9 +123,11 @@ impl World {
         }
     }
 
-    pub fn upgrade(&mut self) {
-        self.note(|| "upgrade".to_owned());
-        self.log.apply(vec![Op::PutCluster(v1::Cluster { feature_level: feature_level(), ..self.log.state.cluster().unwrap().clone() })]);
+    /// Upgrades a node. The managers come first.
+    pub fn upgrade(&mut self, node: u16) {
+        self.note(|| format!("node {node:x} is upgraded"));
+        self.log.migrate();
+        self.log.upgrade_node(node);
     }
 
     fn crash_containers(&mut self, number: u16, count: usize) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_planner::{is_current, pending_reasons, view};
 use rcon_proto::v1::{self, Availability, NodeState, ServiceMode, TaskCause, TaskState, UpdateState, op::Op};
-use rcon_state::{Slot, State};
+use rcon_state::{Slot, State, migrate::is_outdated};
 use rcon_types::{ServiceId, TaskId};
 
 use super::{
@@ -19,6 +19,7 @@ pub const RESERVATIONS: &str = "reservations never exceed a node's resources";
 pub const PARALLELISM: &str = "updates never exceed their parallelism, nor jobs their concurrency";
 pub const ADDRESSES: &str = "no address is given twice";
 pub const PLACEMENT: &str = "an assignment is accepted, and respects host ports and replicas per node";
+pub const KNOWN_WORK: &str = "an outdated node gets only replacements, with a container that it has run";
 pub const NO_SPINNING: &str = "the planner makes no assignment that is skipped on an unchanged state";
 pub const NEVER_EMPTY: &str = "no task starts on an empty volume while its data may exist elsewhere";
 pub const RIGHT_COPY: &str = "a slot gets the files that it last had, and never a copy that was given up";
@@ -92,6 +93,7 @@ impl Checker {
                     let id = TaskId::from_slice(&assign.task_id).unwrap();
                     let is_skipped = state.task(id).is_some_and(|task| task.state() == TaskState::Pending && !lacks_address(task));
                     require(!is_skipped || log.has_changes(), NO_SPINNING, || format!("{assign:?}"))?;
+                    check_known_work(before, state, id)?;
                     if log.compares_plans {
                         check_assignment(state, assign)?;
                     }
@@ -148,10 +150,19 @@ fn has_lost_node(state: &State, task: &v1::Task) -> bool {
     state.node(old.node().unwrap()).is_none_or(|node| {
         let has_constraint = spec_of(state, old).placement.as_ref().is_some_and(|placement| !placement.constraints.is_empty());
         node.state() == NodeState::Down
+            || is_outdated(state, node)
             || node.availability() == Availability::Drain
             || (node.availability() == Availability::Pause && old.state() == TaskState::Failed)
             || (has_constraint && node.labels.get("zone").is_some_and(|zone| zone == "none"))
     })
+}
+
+fn check_known_work(before: &State, state: &State, id: TaskId) -> Result<(), Violation> {
+    let Some(task) = state.task(id).filter(|task| task.is_active()) else { return Ok(()) };
+    let node = task.node().unwrap();
+    let is_same = |old: &v1::Task| old.service_id == task.service_id && spec_of(before, old).container == spec_of(state, task).container;
+    let is_known = task.sequence > 1 && before.tasks_of_node(node).any(|(_, old)| is_same(old));
+    require(is_known || !is_outdated(state, state.node(node).unwrap()), KNOWN_WORK, || format!("{task:?}"))
 }
 
 fn check_assignment(state: &State, assign: &v1::AssignTask) -> Result<(), Violation> {

@@ -7,7 +7,6 @@ use rcon_proto::v1::{self, Availability, ServiceChange, UpdateState};
 use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 
 use super::{
-    bugs::Bug,
     invariants::{self, ADVICE, Violation, require},
     worker::Worker,
     world::World,
@@ -24,8 +23,8 @@ impl World {
     pub fn recover(&mut self) -> Result<(), Violation> {
         self.note(|| "the faults end".to_owned());
         self.remove_reader();
-        if self.is_before_upgrade() && self.bug != Some(Bug::ForgetsPins) {
-            self.upgrade();
+        if self.scenario.is_upgrade() {
+            self.log.state.nodes().map(|(id, _)| number_of(id)).collect::<Vec<_>>().into_iter().for_each(|node| self.upgrade(node));
         }
         for second in 0..900 {
             // A host that was removed hears of that only now, and then joins again.
@@ -44,8 +43,7 @@ impl World {
                 break;
             }
         }
-        // Without claims, no command replaces a volume whose host is lost.
-        if self.has_claims() { invariants::converged(&self.log.state, &self.hosts) } else { Ok(()) }
+        invariants::converged(&self.log.state, &self.hosts)
     }
 
     /// Takes one remedy of one message. Only with `faults` may it fail.
@@ -105,6 +103,7 @@ impl World {
                 self.update_service(ServiceChange::Update, spec);
                 Ok(())
             }
+            ["swarm", "provision", node] => self.find_node(node).map(|node| self.upgrade(number_of(node))),
             ["node", "inspect", node] => self.find_node(node).map(drop),
             ["node" | "volume", "ls"] => Ok(()),
             ["ps"] => self.find_node(option("--node")).map(drop),
@@ -131,9 +130,7 @@ impl World {
     fn repair_services(&mut self) {
         for workload in self.workloads.clone() {
             let Some(service) = workload.service(&self.log.state) else {
-                if !self.is_before_upgrade() {
-                    self.create_service(&workload, false);
-                }
+                self.create_service(&workload, false);
                 continue;
             };
             let old = service.spec.clone().unwrap();

@@ -17,10 +17,7 @@ use rcon_agent::{
     tasks::{Action, Assigned, Assignment, Footprint, Observed, Occupant, Sockets, Started, never_started, of_failure, step},
 };
 use rcon_engine::{Exit, Health, HealthStatus};
-use rcon_proto::{
-    listening::LISTENING_LEVEL,
-    v1::{self, TaskState},
-};
+use rcon_proto::v1::{self, TaskState};
 use rcon_state::{Claimed, State};
 use rcon_types::{Failure, FailureKind};
 
@@ -147,9 +144,6 @@ impl Worker {
     pub fn work(&mut self, others: &[Occupant], around: &mut Surroundings<'_>) -> Option<Action> {
         if self.is_waiting_for_stop {
             return None;
-        }
-        if let Some(state) = around.managers {
-            self.observed.can_report_ports = state.feature_level() >= LISTENING_LEVEL;
         }
         let has_exited = matches!(self.observed.container, Some(TaskContainer { run: TaskRun::Exited { .. }, .. }));
         let elapsed = Duration::from_millis(around.now_ms - self.since_ms);

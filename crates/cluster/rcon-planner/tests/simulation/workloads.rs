@@ -24,10 +24,10 @@ pub enum Scenario {
     Placement,
     /// Few services, all with volumes.
     Volumes,
-    /// The same, beginning at feature level 5. Until the upgrade, users avoid what pins do not survive.
+    /// As `Volumes`, beginning with the previous format. The state is migrated while some nodes are outdated.
     Upgrade,
-    /// As `Volumes`, beginning at feature level 6.
-    UpgradeToIds,
+    /// The same with the services of `Placement`.
+    UpgradeOfPlacement,
     /// As `Volumes`, with cloned hosts, disks that are not mounted, prunes and a global reader.
     Disks,
 }
@@ -38,8 +38,6 @@ pub struct Workload {
     pub spec: Spec,
     /// The most replicas that always fit.
     pub most_replicas: u64,
-    /// Whether it mounts the volume of another service.
-    pub is_guest: bool,
 }
 
 impl Scenario {
@@ -47,14 +45,22 @@ impl Scenario {
         match seed % 8 {
             0 => Self::Placement,
             1 => Self::Upgrade,
-            5 => Self::UpgradeToIds,
+            5 => Self::UpgradeOfPlacement,
             3 | 7 => Self::Disks,
             _ => Self::Volumes,
         }
     }
 
+    pub const fn is_placement(self) -> bool {
+        matches!(self, Self::Placement | Self::UpgradeOfPlacement)
+    }
+
+    pub const fn is_upgrade(self) -> bool {
+        matches!(self, Self::Upgrade | Self::UpgradeOfPlacement)
+    }
+
     pub fn workloads(self, random: &mut Random) -> Vec<Workload> {
-        let services = if self == Self::Placement { competing() } else { stateful(random) };
+        let services = if self.is_placement() { competing() } else { stateful(random) };
         let vary = |(spec, most_replicas): (Spec, u64)| {
             let spec = spec.parallelism(PARALLELISM).update(|update| {
                 update.set_failure_action(random.pick(&[FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback]));
@@ -62,8 +68,7 @@ impl Scenario {
                 update.deadline_ms = Some(30_000);
             });
             let spec = spec.restart(|policy| policy.delay_ms = random.pick(&[None, Some(0), Some(2_000)]));
-            let is_guest = ["backup", "report"].contains(&spec.0.name.as_str());
-            Workload { spec: spec.with(|spec| spec.rollback = spec.update), most_replicas, is_guest }
+            Workload { spec: spec.with(|spec| spec.rollback = spec.update), most_replicas }
         };
         services.into_iter().map(vary).collect()
     }

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use rcon_planner::volumes::inventory_update;
 use rcon_proto::{
-    levels::feature_level,
+    format,
     v1::{self, NodeState, op::Op},
-    volumes::VOLUMES_LEVEL,
 };
 use rcon_state::State;
 use rcon_types::NodeId;
@@ -50,9 +49,8 @@ pub struct World {
 
 impl World {
     pub fn new(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Self {
-        let has_pins = scenario == Scenario::Upgrade || bug == Some(Bug::HasOnlyPins);
-        let level = if scenario == Scenario::UpgradeToIds || bug == Some(Bug::HasNoIds) { VOLUMES_LEVEL } else { feature_level() };
-        let (mut log, mut random) = (Log::at_level(if has_pins { VOLUMES_LEVEL - 1 } else { level }), Random(seed));
+        let format = if scenario.is_upgrade() { format::PREVIOUS } else { format::CURRENT };
+        let (mut log, mut random) = (Log::at_format(format), Random(seed));
         let history = v1::Cluster { task_history_limit: Some(random.pick(&[0, 2, 5])), ..log.state.cluster().unwrap().clone() };
         log.apply(vec![Op::PutCluster(history)]);
         // A corrupted plan is not what the planner takes to be applied.
@@ -114,15 +112,6 @@ impl World {
         }
     }
 
-    pub fn has_claims(&self) -> bool {
-        self.log.state.feature_level() >= VOLUMES_LEVEL
-    }
-
-    /// Whether users do only what pins survive.
-    pub fn is_before_upgrade(&self) -> bool {
-        self.scenario == Scenario::Upgrade && !self.has_claims()
-    }
-
     pub fn host(&mut self, number: u16) -> &mut Host {
         self.hosts.get_mut(&number).unwrap()
     }
@@ -141,7 +130,7 @@ impl World {
         let memory_factor = if self.bug == Some(Bug::OverstatesCapacity) { 2 } else { 1 };
         self.log.add_node(node);
         self.log.describe_node(node, |description| {
-            (description.hostname, description.feature_level) = (format!("h{number}"), feature_level());
+            description.hostname = format!("h{number}");
             description.resources.as_mut().unwrap().memory_bytes *= memory_factor;
         });
         let host = self.host(number);
@@ -223,9 +212,9 @@ impl World {
 
     /// A host has one report of its volumes on the way at a time, and repeats it until it is acknowledged.
     fn report_volumes(&mut self, number: u16, faults: bool) {
-        let (has_claims, host) = (self.has_claims(), self.hosts.get_mut(&number).unwrap());
+        let host = self.hosts.get_mut(&number).unwrap();
         let node = node_id(host.node);
-        if !has_claims || !host.is_heard() || !host.has_session() || self.log.state.node(node).is_none() {
+        if !host.is_heard() || !host.has_session() || self.log.state.node(node).is_none() {
             return;
         }
         let report = host.sent_report.take().unwrap_or_else(|| host.inventory());
@@ -279,6 +268,9 @@ impl World {
     }
 
     fn run_leader(&mut self, faults: bool) -> Result<(), Violation> {
+        if let Some(bug) = self.bug {
+            bug.corrupt_state(&mut self.log, self.steps);
+        }
         let mut ops = self.log.plan_if_due();
         if let Some(bug) = self.bug {
             ops = bug.corrupt_plan(ops);

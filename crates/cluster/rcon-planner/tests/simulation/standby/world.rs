@@ -7,7 +7,6 @@ use rcon_planner::volumes::{
     standby::{Reports, Standbys, Started},
 };
 use rcon_proto::{
-    levels::feature_level,
     replication::{SIZE_LABEL, STANDBY_LABEL},
     v1::{self, NodeState, op::Op},
 };
@@ -80,7 +79,7 @@ fn descends(parents: &[u64], mut version: u64, ancestor: u64) -> bool {
 
 impl World {
     pub fn new(seed: u64, spec: Spec) -> Self {
-        let (mut log, mut nodes) = (Log::at_level(feature_level()), BTreeMap::new());
+        let (mut log, mut nodes) = (Log::new(), BTreeMap::new());
         for number in HOSTS {
             log.add_node(number);
             log.describe_node(number, |node| node.standby_support = Some(v1::StandbySupport { usable: true, reason: String::new() }));

@@ -1,0 +1,173 @@
+//! Nodes that an upgrade has left behind.
+
+use rcon_planner::outdated::check_update;
+use rcon_proto::{
+    format,
+    v1::{Availability, UpdateState},
+};
+use rcon_types::{Failure, FailureKind};
+
+use crate::harness::{Cluster, specs::*};
+
+/// The service ran before the upgrade, which has left only `h1` out.
+fn with_outdated_h1(nodes: u16, spec: Spec) -> Cluster {
+    let mut cluster = Cluster::at_format(nodes, format::PREVIOUS);
+    cluster.create(spec);
+    cluster.run(10);
+    cluster.log.migrate();
+    (2..=nodes).for_each(|node| cluster.log.upgrade_node(node));
+    assert!(cluster.run(10).is_empty(), "the migration touches no task");
+    cluster
+}
+
+/// Services of which `h1` has a slot that no other node can take.
+fn tied() -> [Spec; 3] {
+    [global(), web(1).volume("local"), web(1).constraint("node.hostname==h1")]
+}
+
+fn check(cluster: &Cluster, spec: Spec) -> Result<(), Failure> {
+    check_update(&cluster.log.state, cluster.service(), &spec.0)
+}
+
+/// Crashes the first task, which is on `h1`, and asserts that it is replaced there.
+#[track_caller]
+fn assert_restarts(cluster: &mut Cluster) {
+    let placement = cluster.placement();
+    let slot = cluster.tasks()[0].slot;
+    cluster.exit(slot, 1);
+    assert_eq!(cluster.run(20).iter().filter(|event| event.contains(" up ")).count(), 1);
+    assert_eq!(cluster.placement(), placement);
+}
+
+#[test]
+fn an_outdated_node_keeps_its_tasks_and_gets_none_that_another_node_can_take() {
+    let mut cluster = with_outdated_h1(2, web(2));
+    cluster.update(web(4));
+    cluster.run(10);
+    assert_eq!(cluster.spread(), [1, 3]);
+    cluster.exit(1, 1);
+    cluster.run(20);
+    assert_eq!(cluster.spread(), [0, 4]);
+    cluster.rebalance();
+    assert!(cluster.run(20).is_empty());
+}
+
+#[test]
+fn an_update_moves_the_tasks_that_are_not_tied_to_an_outdated_node() {
+    let mut cluster = with_outdated_h1(2, web(2));
+    check(&cluster, web(2).image("v2")).unwrap();
+    cluster.update(web(2).image("v2"));
+    cluster.run(60);
+    assert_eq!((cluster.spread(), cluster.update_state()), (vec![0, 2], UpdateState::Completed));
+}
+
+#[test]
+fn a_tied_slot_is_restarted_and_returns_with_its_node() {
+    for spec in tied() {
+        let mut cluster = with_outdated_h1(2, spec);
+        let placement = cluster.placement();
+        assert_restarts(&mut cluster);
+        cluster.disconnect(1);
+        cluster.run(120);
+        cluster.reconnect(1);
+        cluster.run(20);
+        assert_eq!(cluster.placement(), placement);
+    }
+}
+
+#[test]
+fn a_tied_slot_is_restarted_after_a_change_of_placement_alone() {
+    for spec in tied() {
+        let mut cluster = with_outdated_h1(2, spec.clone());
+        let changed = spec.constraint("node.hostname!=h9").label();
+        check(&cluster, changed.clone()).unwrap();
+        cluster.update(changed);
+        assert!(cluster.run(10).is_empty());
+        assert_restarts(&mut cluster);
+    }
+}
+
+#[test]
+fn new_tasks_for_a_tied_slot_are_refused_until_its_node_is_upgraded() {
+    for spec in tied().into_iter().chain([global_job()]) {
+        let mut cluster = with_outdated_h1(2, spec.clone());
+        let refusal = check(&cluster, spec.clone().image("v2")).unwrap_err();
+        assert_eq!(refusal.kind, FailureKind::FailedPrecondition);
+        assert!(refusal.hint.unwrap().contains("`rconctl swarm provision h1`"));
+        cluster.log.upgrade_node(1);
+        check(&cluster, spec.image("v2")).unwrap();
+    }
+}
+
+#[test]
+fn a_service_may_leave_an_outdated_node_with_its_update() {
+    for (old, new) in [(global(), global()), (web(1).constraint("node.hostname==h1"), web(1))] {
+        check(&with_outdated_h1(2, old), new.image("v2").constraint("node.hostname==h2")).unwrap();
+    }
+}
+
+#[test]
+fn an_update_that_was_not_refused_skips_a_tied_slot_until_the_upgrade() {
+    for spec in [global(), web(1).volume("local")] {
+        let mut cluster = with_outdated_h1(1, spec.clone());
+        cluster.update(spec.clone().image("v2"));
+        assert!(cluster.run(60).is_empty());
+        assert_eq!(cluster.update_status().message, "update completed: 1 slot was skipped, because its node is paused or outdated");
+        // As a rollback would.
+        check(&cluster, spec).unwrap();
+        cluster.log.upgrade_node(1);
+        cluster.run(20);
+        assert!(cluster.view().converged);
+    }
+}
+
+#[test]
+fn a_new_slot_waits_for_the_upgrade_and_says_so() {
+    let mut cluster = with_outdated_h1(1, web(1));
+    cluster.update(web(2));
+    cluster.create(global().named("agent"));
+    assert!(cluster.run(60).is_empty());
+    let reason = "no suitable node (rcond is outdated on 1 node); upgrade rcond with `rconctl swarm provision h1`";
+    assert_eq!(cluster.pending_reasons(), [reason; 2]);
+    cluster.log.upgrade_node(1);
+    assert_eq!(cluster.run(5), ["1 up 2 v1", "1 up h1 v1"]);
+}
+
+#[test]
+fn a_drain_moves_tasks_to_an_outdated_node_that_has_run_them_if_no_other_is_left() {
+    let mut cluster = with_outdated_h1(2, web(2));
+    cluster.set_availability(2, Availability::Drain);
+    cluster.run(20);
+    assert_eq!(cluster.spread(), [2, 0]);
+}
+
+#[test]
+fn a_scheduled_job_keeps_its_times_beside_an_outdated_node() {
+    let scheduled = global_job().with(|spec| spec.schedule = "* * * * *".into());
+    let runs = |cluster: &mut Cluster| {
+        let events = cluster.run(120);
+        ["up h1", "up h2"].map(|start| events.iter().filter(|event| event.contains(start)).count())
+    };
+    let mut cluster = Cluster::at_format(2, format::PREVIOUS);
+    cluster.create(scheduled.clone());
+    cluster.run(70);
+    cluster.log.migrate();
+    cluster.log.upgrade_node(2);
+    assert_eq!(runs(&mut cluster), [2, 2]);
+
+    // The outdated node has never run this one.
+    cluster.remove_service("web");
+    cluster.create(scheduled);
+    assert_eq!(runs(&mut cluster), [0, 2]);
+    assert!(cluster.pending_reasons()[0].contains("rcond is outdated"));
+}
+
+#[test]
+fn the_volume_of_a_running_slot_is_not_moved_to_an_outdated_node() {
+    let mut cluster = with_outdated_h1(2, web(0));
+    cluster.update(web(1).volume("local"));
+    cluster.run(10);
+    assert_eq!(cluster.placement(), "1:h2");
+    let refusal = cluster.begin_move("data", 1).unwrap_err();
+    assert!(format!("{refusal:?}").contains("rcond is outdated"), "{refusal:?}");
+}
