@@ -6,8 +6,8 @@ use rcon_types::NodeId;
 
 use crate::constraint::Constraint;
 
-/// Whether a node runs the proxy while a route exists: it satisfies the cluster's ingress constraints. Its
-/// state and its availability do not matter, as clients may still resolve names to it.
+/// Whether a node runs the proxy while a route exists: it satisfies the cluster's ingress constraints. Its state and its
+/// availability do not matter, as clients may still resolve names to it.
 #[must_use]
 pub fn is_ingress_node(state: &State, node: &v1::Node) -> bool {
     let mut constraints = state.cluster().into_iter().flat_map(|cluster| &cluster.ingress).flat_map(|settings| &settings.constraints);
