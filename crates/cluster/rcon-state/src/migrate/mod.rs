@@ -3,6 +3,7 @@
 //! Entries of an earlier format replay with the effect that they had (`rules`). When no manager of an earlier format is left, the leader
 //! writes [`next`], and that entry runs the migrations. Until then managers write only what [`admits`] allows.
 
+mod claims;
 mod copies;
 mod gate;
 mod logins;
@@ -18,6 +19,7 @@ use rcon_proto::{
 pub(crate) use self::rules::Rule;
 use self::rules::format_of;
 pub use self::{
+    claims::{has_claims, replace_pins},
     gate::{admits, restrict},
     nodes::{check_join, check_session, is_outdated, managers_left},
 };
