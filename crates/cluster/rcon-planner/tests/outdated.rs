@@ -76,6 +76,15 @@ fn a_tied_slot_is_restarted_and_returns_with_its_node() {
 }
 
 #[test]
+fn a_tied_slot_is_restarted_in_a_cluster_that_keeps_no_history() {
+    for spec in tied() {
+        let mut cluster = with_outdated_h1(2, spec);
+        cluster.edit_cluster(|cluster| cluster.task_history_limit = Some(0));
+        assert_restarts(&mut cluster);
+    }
+}
+
+#[test]
 fn a_tied_slot_is_restarted_after_a_change_of_placement_alone() {
     for spec in tied() {
         let mut cluster = with_outdated_h1(2, spec.clone());

@@ -15,7 +15,7 @@ use crate::{
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_SERVICE_PORTS, MAX_STATUS_TEXT},
-    migrate::Rule,
+    migrate::{Rule, is_outdated},
     workloads::TaskIds,
 };
 
@@ -195,7 +195,14 @@ impl Transition {
     /// Deletes the oldest finished tasks of a slot that has more than the limit. The newest task always stays.
     fn trim_history(&mut self, service: ServiceId, slot: Slot) -> Result<(), Halt> {
         let limit = self.state.cluster().and_then(|cluster| cluster.task_history_limit).unwrap_or(DEFAULT_TASK_HISTORY).max(1);
-        let beyond = self.state.tasks_of_slot(service, slot).rev().skip(limit as usize);
+        // An outdated node gets only what it has run, and the history is the record of that.
+        let is_on_outdated_node = |task: &v1::Task| {
+            let node = task.node().and_then(|id| self.state.node(id)).filter(|_| self.state.follows(Rule::OutdatedHistory));
+            node.is_some_and(|node| is_outdated(&self.state, node))
+        };
+        let last_assigned = self.state.tasks_of_slot(service, slot).rfind(|(_, task)| task.assigned_ms != 0);
+        let kept = last_assigned.filter(|(_, task)| is_on_outdated_node(task)).map(|(id, _)| id);
+        let beyond = self.state.tasks_of_slot(service, slot).rev().skip(limit as usize).filter(|(id, _)| Some(*id) != kept);
         let old: Vec<v1::Task> = beyond.filter(|(_, task)| task.state().is_finished()).map(|(_, task)| task.clone()).collect();
         old.iter().try_for_each(|task| self.delete_task(task))
     }

@@ -38,6 +38,8 @@ pub(crate) enum Rule {
     Firewalls,
     /// The cluster encrypts new overlays unless it is told not to.
     DefaultEncryption,
+    /// The history of a slot keeps its last assigned task while that is on an outdated node.
+    OutdatedHistory,
 }
 
 impl Rule {
@@ -49,7 +51,7 @@ impl Rule {
             Self::Names | Self::PlacementCheck | Self::Secrets => 4,
             Self::NetworkOptions | Self::Traffic | Self::SafeUpdates | Self::ServiceLogins | Self::Claims => 6,
             Self::CopyIds | Self::Listening => 7,
-            Self::Firewalls | Self::DefaultEncryption => 8,
+            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory => 8,
         }
     }
 
