@@ -83,8 +83,6 @@ pub const GET_UNLOCK_KEY: Rule = rule("Control", "GetUnlockKey", ADMINISTRATORS)
 pub const ROTATE_AUTHORITY: Rule = rule("Control", "RotateAuthority", ADMINISTRATORS);
 /// Shows the cluster's root.
 pub const GET_AUTHORITY: Rule = rule("Control", "GetAuthority", ADMINISTRATORS);
-/// Lists the members.
-pub const LIST_NODES: Rule = rule("Control", "ListNodes", ADMINISTRATORS);
 /// Lists the members that match filters, in batches.
 pub const STREAM_NODES: Rule = rule("Control", "StreamNodes", ADMINISTRATORS);
 /// Shows one member.
@@ -97,10 +95,6 @@ pub const REMOVE_NODE: Rule = rule("Control", "RemoveNode", ADMINISTRATORS);
 pub const TRANSFER_LEADER: Rule = rule("Control", "TransferLeader", ADMINISTRATORS);
 /// Makes a cluster-wide network.
 pub const CREATE_NETWORK: Rule = rule("Control", "CreateNetwork", ADMINISTRATORS);
-/// Lists the cluster-wide networks.
-pub const LIST_NETWORKS: Rule = rule("Control", "ListNetworks", ADMINISTRATORS);
-/// Shows one of them with its endpoints.
-pub const INSPECT_NETWORK: Rule = rule("Control", "InspectNetwork", ADMINISTRATORS);
 /// Lists the cluster-wide networks in batches.
 pub const STREAM_NETWORKS: Rule = rule("Control", "StreamNetworks", ADMINISTRATORS);
 /// Shows one of them with its endpoints, in batches.
@@ -139,8 +133,6 @@ pub const LIST_SERVICES: Rule = rule("Services", "List", ADMINISTRATORS);
 pub const LIST_TASKS: Rule = rule("Services", "ListTasks", ADMINISTRATORS);
 /// Lists routes in batches.
 pub const LIST_ROUTES: Rule = rule("Services", "ListRoutes", ADMINISTRATORS);
-/// Has pinned slots follow a volume.
-pub const VOLUME_MOVED: Rule = rule("Services", "VolumeMoved", ADMINISTRATORS);
 /// Lists the recorded copies of volumes in batches.
 pub const LIST_VOLUMES: Rule = rule("Services", "ListVolumes", ADMINISTRATORS);
 /// Binds the slots of a volume to one node's copy.
@@ -193,9 +185,7 @@ pub const LEAVE: Rule = rule("NodeSession", "Leave", MEMBERS);
 pub const FIND_NETWORK: Rule = rule("NodeSession", "FindNetwork", MEMBERS);
 /// The overlays that overlap with the LAN of the calling node.
 pub const FIND_OVERLAPS: Rule = rule("NodeSession", "FindOverlaps", MEMBERS);
-/// Names the members to a member.
-pub const LIST_MEMBERS: Rule = rule("NodeSession", "ListMembers", MEMBERS);
-/// The same in batches.
+/// Names the members to a member, in batches.
 pub const STREAM_MEMBERS: Rule = rule("NodeSession", "StreamMembers", MEMBERS);
 /// The registry login for a task of the calling node.
 pub const GET_REGISTRY_LOGIN: Rule = rule("NodeSession", "GetRegistryLogin", MEMBERS);
@@ -243,15 +233,12 @@ pub const TABLE: &[Rule] = &[
     GET_UNLOCK_KEY,
     ROTATE_AUTHORITY,
     GET_AUTHORITY,
-    LIST_NODES,
     STREAM_NODES,
     INSPECT_NODE,
     UPDATE_NODE,
     REMOVE_NODE,
     TRANSFER_LEADER,
     CREATE_NETWORK,
-    LIST_NETWORKS,
-    INSPECT_NETWORK,
     STREAM_NETWORKS,
     STREAM_NETWORK,
     REMOVE_NETWORK,
@@ -271,7 +258,6 @@ pub const TABLE: &[Rule] = &[
     LIST_SERVICES,
     LIST_TASKS,
     LIST_ROUTES,
-    VOLUME_MOVED,
     LIST_VOLUMES,
     ADOPT_VOLUME,
     REPLICATE_VOLUME,
@@ -298,7 +284,6 @@ pub const TABLE: &[Rule] = &[
     LEAVE,
     FIND_NETWORK,
     FIND_OVERLAPS,
-    LIST_MEMBERS,
     STREAM_MEMBERS,
     GET_REGISTRY_LOGIN,
     GET_SECRET,

@@ -21,16 +21,13 @@ const EXPECTED: &str = "
     Control.GetUnlockKey            x x - - - - - - - -
     Control.RotateAuthority         x x - - - - - - - -
     Control.GetAuthority            x x - - - - - - - -
-    Control.ListNodes               x x - - - - - - - -
     Control.StreamNodes             x x - - - - - - - -
     Control.InspectNode             x x - - - - - - - -
     Control.UpdateNode              x x - - - - - - - -
     Control.RemoveNode              x x - - - - - - - -
     Control.TransferLeader          x x - - - - - - - -
     Control.CreateNetwork           x x - - - - - - - -
-    Control.ListNetworks            x x - - - - - - - -
     Control.StreamNetworks          x x - - - - - - - -
-    Control.InspectNetwork          x x - - - - - - - -
     Control.StreamNetwork           x x - - - - - - - -
     Control.RemoveNetwork           x x - - - - - - - -
     Control.EncryptNetwork          x x - - - - - - - -
@@ -49,7 +46,6 @@ const EXPECTED: &str = "
     Services.List                   x x - - - - - - - -
     Services.ListTasks              x x - - - - - - - -
     Services.ListRoutes             x x - - - - - - - -
-    Services.VolumeMoved            x x - - - - - - - -
     Services.ListVolumes            x x - - - - - - - -
     Services.AdoptVolume            x x - - - - - - - -
     Services.ReplicateVolume        x x - - - - - - - -
@@ -76,7 +72,6 @@ const EXPECTED: &str = "
     NodeSession.Leave               - x x x - - - - - -
     NodeSession.FindNetwork         - x x x - - - - - -
     NodeSession.FindOverlaps        - x x x - - - - - -
-    NodeSession.ListMembers         - x x x - - - - - -
     NodeSession.StreamMembers       - x x x - - - - - -
     NodeSession.GetRegistryLogin    - x x x - - - - - -
     NodeSession.GetSecret           - x x x - - - - - -

@@ -83,11 +83,6 @@ impl ControlHandler for ControlService {
         reply(authority::get(&at.shared).await)
     }
 
-    async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Result<Response<v1::ListNodesResponse>, Status> {
-        let at = self.gate.admit(&table::LIST_NODES, &request).await?;
-        reply(nodes::list(&at.shared, request.into_inner().stale).await)
-    }
-
     type StreamNodesStream = Batches<v1::ListNodesResponse>;
 
     async fn stream_nodes(&self, request: Request<v1::StreamNodesRequest>) -> Result<Response<Self::StreamNodesStream>, Status> {
@@ -120,16 +115,6 @@ impl ControlHandler for ControlService {
     async fn create_network(&self, request: Request<v1::CreateNetworkRequest>) -> Result<Response<v1::CreateNetworkResponse>, Status> {
         let at = self.gate.admit(&table::CREATE_NETWORK, &request).await?;
         reply(networks::create(&at.shared, request.into_inner()).await)
-    }
-
-    async fn list_networks(&self, request: Request<v1::ListNetworksRequest>) -> Result<Response<v1::ListNetworksResponse>, Status> {
-        let at = self.gate.admit(&table::LIST_NETWORKS, &request).await?;
-        reply(networks::list(&at.shared).await)
-    }
-
-    async fn inspect_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::NetworkView>, Status> {
-        let at = self.gate.admit(&table::INSPECT_NETWORK, &request).await?;
-        reply(networks::inspect(&at.shared, &request.into_inner().network).await)
     }
 
     type StreamNetworksStream = Batches<v1::ListNetworksResponse>;

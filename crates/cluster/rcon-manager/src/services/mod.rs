@@ -138,11 +138,6 @@ impl ServicesHandler for ServicesApi {
         batches::respond(listed)
     }
 
-    async fn volume_moved(&self, request: Request<v1::VolumeMovedRequest>) -> Result<Response<v1::VolumeMovedResponse>, Status> {
-        let at = self.gate.admit(&table::VOLUME_MOVED, &request).await?;
-        reply(volumes::moved(&at.shared, &request.into_inner()).await)
-    }
-
     type ListVolumesStream = Batches<v1::ListVolumesResponse>;
 
     async fn list_volumes(&self, request: Request<v1::ListRecordedVolumesRequest>) -> Result<Response<Self::ListVolumesStream>, Status> {

@@ -99,11 +99,6 @@ impl NodeSessionHandler for SessionService {
         reply(at.caller.node().map(|node| v1::FindOverlapsResponse { warnings: crate::overlaps::warnings(&state, node) }))
     }
 
-    async fn list_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<v1::ListMembersResponse>, Status> {
-        let at = self.gate.admit(&table::LIST_MEMBERS, &request).await?;
-        Ok(Response::new(members(&at.shared, request.get_ref()).await))
-    }
-
     async fn get_registry_login(
         &self,
         request: Request<v1::GetRegistryLoginRequest>,

@@ -2,6 +2,7 @@
 
 use rcon_identity::JoinToken;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::FailureKind;
 
 use crate::cluster::{Host, failure};
@@ -32,16 +33,16 @@ async fn networks_are_created_listed_inspected_and_removed() {
     assert_eq!((backend.vni, backend.spec.as_ref().unwrap().encrypted, created.warnings.len()), (4096, true, 0));
     control.create_network(network("plain")).await.unwrap();
 
-    let listed = control.list_networks(v1::ListNetworksRequest {}).await.unwrap().into_inner().networks;
+    let listed = collect(control.stream_networks(v1::ListNetworksRequest {})).await.unwrap().networks;
     assert_eq!(listed.iter().map(|n| n.spec.as_ref().unwrap().name.as_str()).collect::<Vec<_>>(), ["backend", "plain"]);
     let id = rcon_types::NetworkId::from_slice(&backend.id).unwrap();
     for name in ["backend".to_owned(), id.to_string(), id.short()] {
-        let view = control.inspect_network(reference(&name)).await.unwrap().into_inner();
+        let view = collect(control.stream_network(reference(&name))).await.unwrap();
         assert_eq!((view.network.unwrap().id, view.mtu), (backend.id.clone(), 1370));
         assert!(view.endpoints.is_empty());
     }
     control.remove_network(reference("backend")).await.unwrap();
-    let gone = failure(control.inspect_network(reference("backend")).await);
+    let gone = failure(control.stream_network(reference("backend")).await);
     assert_eq!(gone.kind, FailureKind::NotFound);
     assert!(gone.hint.unwrap().contains("network ls"));
     host.shutdown().await;
@@ -118,9 +119,9 @@ async fn tokens_are_shown_rotated_and_limited() {
 async fn nodes_are_listed_and_changed_and_the_last_manager_stays() {
     let host = Host::init().await;
     let mut control = host.control();
-    let nodes = control.list_nodes(v1::ListNodesRequest { stale: false }).await.unwrap().into_inner().nodes;
+    let nodes = collect(control.stream_nodes(v1::StreamNodesRequest::default())).await.unwrap().nodes;
     assert_eq!((nodes.len(), nodes[0].rank(), nodes[0].is_self), (1, v1::ManagerRank::Leader, true));
-    assert!(control.list_nodes(v1::ListNodesRequest { stale: true }).await.unwrap().into_inner().stale);
+    assert!(collect(control.stream_nodes(v1::StreamNodesRequest { stale: true, ..Default::default() })).await.unwrap().stale);
 
     let update = |change: v1::UpdateNodeRequest| v1::UpdateNodeRequest { node: "h1".to_owned(), ..change };
     let labels_add = [("zone".to_owned(), "a".to_owned())].into();

@@ -47,7 +47,7 @@ fn state_of(host: &Host, node: NodeId) -> NodeState {
 }
 
 async fn ranks(host: &Host) -> Vec<(String, v1::ManagerRank)> {
-    let nodes = host.control().list_nodes(v1::ListNodesRequest { stale: false }).await.unwrap().into_inner().nodes;
+    let nodes = rcon_rpc::batches::collect(host.control().stream_nodes(v1::StreamNodesRequest::default())).await.unwrap().nodes;
     nodes.iter().map(|view| (view.node.clone().unwrap().description.unwrap().hostname, view.rank())).collect()
 }
 

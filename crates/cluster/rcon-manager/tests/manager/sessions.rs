@@ -9,7 +9,7 @@ use rcon_proto::{
     pieces::Assembly,
     v1::{self, session_down::Down, session_up::Up},
 };
-use rcon_rpc::tonic::Streaming;
+use rcon_rpc::{batches::collect, tonic::Streaming};
 use rcon_types::{EndpointId, FailureKind, NodeId, NodeState};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -112,7 +112,7 @@ async fn a_node_gets_its_set_and_then_what_changes() {
 
     let view = eventually("the node's applied revision is seen", || async {
         session.beat().await;
-        let view = host.control().inspect_network(v1::NetworkReference { network: "backend".to_owned() }).await.unwrap().into_inner();
+        let view = collect(host.control().stream_network(v1::NetworkReference { network: "backend".to_owned() })).await.unwrap();
         (view.applied_revisions == [session.set.revision] || view.applied_revisions.first().is_some_and(|r| *r > session.set.revision))
             .then_some(view)
     })
@@ -256,7 +256,7 @@ async fn a_removed_node_is_told_and_stays_out() {
 async fn a_worker_leaves_by_itself_and_administers_nothing() {
     let host = Host::init().await;
     let two = host.join("h2", &host.worker_token).await.unwrap();
-    let refused = failure(two.control().list_nodes(v1::ListNodesRequest::default()).await);
+    let refused = failure(two.control().stream_nodes(v1::StreamNodesRequest::default()).await);
     assert_eq!(refused.kind, FailureKind::PermissionDenied);
     assert!(refused.hint.unwrap().contains(&format!("h1 ({})", host.address)));
     two.sessions().leave(v1::LeaveRequest { force: false }).await.unwrap();
