@@ -122,7 +122,7 @@ async fn catch_up(shared: &Shared, node: NodeId, hello: &v1::Hello) -> Result<()
     Ok(())
 }
 
-/// Whether every manager that a node knows follows this leader, so that none can be running the newer history. Older nodes name none.
+/// Whether every manager that a node knows follows this leader, so that none can be running the newer history. If it names none, all must follow.
 fn all_follow(known: &[rcon_proto::Bytes], membership: &MembershipView) -> bool {
     let follows = |id: &[u8]| membership.participants.iter().any(|manager| manager.reachable && manager.node_id.to_bytes()[..] == *id);
     if known.is_empty() { membership.unreachable().is_empty() } else { known.iter().all(|id| follows(id)) }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::{assignments::sort, convert, levels::feature_level, services::STACK_LABEL, v1};
+use rcon_proto::{assignments::sort, convert, format, services::STACK_LABEL, v1};
 use rcon_state::State;
 use rcon_types::{Mtu, NetworkId, NodeId, ServiceId, TemplateId};
 
@@ -54,14 +54,14 @@ pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
         cluster: state.cluster().map(cluster_view),
         networks: networks(state, id),
         peers: peers(state, state.neighbours(id)),
-        managers: managers_known_to(state, id),
+        managers: managers(state),
         tasks: tasks(state, id).cloned().collect(),
         templates: templates(state, id).cloned().collect(),
         service_addresses: addresses_on(state, state.networks_of_node(id), |_, _| true),
         mesh_services: mesh.services,
         mesh_peers: mesh.peers,
         mesh_mtu: mesh.mtu,
-        feature_level: feature_level(),
+        feature_level: format::CURRENT,
         relays: state.relays_known_to(id),
         ingress: crate::ingress::assignment(state, id),
     };
@@ -82,21 +82,6 @@ pub fn managers(state: &State) -> Vec<v1::ManagerAddress> {
     let mut reached: Vec<v1::ManagerAddress> = all.filter(|manager| !manager.address.is_empty()).collect();
     reached.sort_by(|a, b| a.node_id.cmp(&b.node_id));
     reached
-}
-
-/// [`managers`] as they are in the assignments of `node`. A release without address sets reads one address of each entry, and keeps its
-/// containers only from IP addresses. So it gets a second entry for a manager that advertises a name.
-pub(crate) fn managers_known_to(state: &State, node: NodeId) -> Vec<v1::ManagerAddress> {
-    let described = |id: NodeId| state.node(id)?.description.as_ref();
-    if described(node).is_none_or(|own| own.feature_level >= rcon_proto::addresses::ADDRESS_SETS_LEVEL) {
-        return managers(state);
-    }
-    let entries = |manager: v1::ManagerAddress| {
-        let named = NodeId::from_slice(&manager.node_id).ok().and_then(described).filter(|it| it.advertised_name == manager.address);
-        let by_ip = named.map(|named| v1::ManagerAddress { address: named.control_address.clone(), ..manager.clone() });
-        std::iter::once(manager).chain(by_ip)
-    };
-    managers(state).into_iter().flat_map(entries).collect()
 }
 
 /// The preferred one of a node's [addresses](v1::Node::addresses).

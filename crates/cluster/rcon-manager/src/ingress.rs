@@ -16,16 +16,3 @@ pub fn assignment(state: &State, node: NodeId) -> Option<v1::IngressAssignment> 
     });
     Some(v1::IngressAssignment { trusted_proxies, password_files: password_files.collect(), ..state.assigned_certificates() })
 }
-
-/// The routes of a service as nodes get them. An older release sees no route of a host that has one with options: a request for a
-/// protected path would otherwise reach the tasks through a shorter one.
-#[must_use]
-pub fn assigned_routes(state: &State, service: &v1::Service) -> Vec<v1::MeshRoute> {
-    let mut routes = service.mesh_routes.clone();
-    for wire in &mut routes {
-        if wire.route.as_ref().is_some_and(|route| state.has_route_options(&route.host)) {
-            wire.conceal();
-        }
-    }
-    routes
-}

@@ -78,7 +78,7 @@ pub fn without_nodes(state: &State, service: &v1::Service) -> v1::MeshService {
         ipv6: network.and_then(|network| network.spec.as_ref()).is_some_and(|spec| spec.ipv6),
         backends: Vec::new(),
         entries: Vec::new(),
-        routes: crate::ingress::assigned_routes(state, service),
+        routes: service.mesh_routes.clone(),
         name: service.spec.as_ref().filter(|_| !service.mesh_routes.is_empty()).map(|spec| spec.name.clone()).unwrap_or_default(),
     }
 }

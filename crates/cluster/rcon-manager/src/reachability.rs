@@ -1,15 +1,11 @@
-//! Which nodes have no path, as far as a manager can tell without asking them. Pure.
+//! Which nodes lack a relay, and which nodes to ask about the paths that services need. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
 
-use rcon_proto::{
-    convert,
-    reachability::{MAX_MISSING, are_behind_different_nats, merge},
-    v1,
-};
+use rcon_proto::{convert, reachability::are_behind_different_nats, v1};
 use rcon_state::State;
 use rcon_types::{Failure, NetworkId, NodeId, ServiceId};
 
@@ -33,13 +29,6 @@ struct Demand<'a> {
     network: Option<&'a v1::NetworkSpec>,
 }
 
-impl Demand<'_> {
-    /// The nodes with which `node` has traffic. It may be among them itself.
-    fn peers_of(&self, node: NodeId) -> Option<&BTreeSet<NodeId>> {
-        self.servers.contains(&node).then_some(&self.clients).or_else(|| self.clients.contains(&node).then_some(&self.servers))
-    }
-}
-
 impl<'a> Reachability<'a> {
     pub fn new(state: &'a State, heard: &BTreeMap<NodeId, Heard>) -> Self {
         Self { state, public: heard.values().filter_map(|heard| Some((heard.node, heard.translated?))).collect() }
@@ -47,11 +36,11 @@ impl<'a> Reachability<'a> {
 
     /// The names of the nodes with which `node` can have neither a direct nor a relayed path.
     pub fn out_of_reach(&self, node: NodeId) -> Vec<String> {
-        let others = self.public.keys().filter(|other| self.without_tunnel(node, **other).is_some() || self.lacks_relay(node, **other));
+        let others = self.public.keys().filter(|other| self.lacks_relay(node, **other));
         others.map(|other| self.name(*other).to_owned()).collect()
     }
 
-    /// The paths that these services lack; without services, those that any network or service lacks.
+    /// The nodes that know which paths these services lack; without services, which paths any network or service lacks.
     ///
     /// # Errors
     /// When a service does not exist.
@@ -69,13 +58,12 @@ impl<'a> Reachability<'a> {
         let mut asked: Vec<NodeId> = servers.union(&clients).copied().filter(|id| servers.contains(id) || self.needs_relay(*id)).collect();
         asked.sort_by_key(|id| (!self.needs_relay(*id), !servers.contains(id)));
         let networks: BTreeSet<String> = demands.iter().filter_map(|demand| Some(demand.network?.name.clone())).collect();
-        let missing = demands.iter().flat_map(|demand| self.missing(demand));
         Ok(v1::PathPrediction {
-            missing: merge(missing.collect()),
             nodes_to_ask: asked.into_iter().take(ASKED_NODES).map(convert::id_bytes).collect(),
             servers: servers.iter().map(|id| self.name(*id).to_owned()).collect(),
             networks: networks.into_iter().collect(),
             mesh: demands.iter().any(|demand| demand.network.is_none()),
+            ..Default::default()
         })
     }
 
@@ -105,36 +93,9 @@ impl<'a> Reachability<'a> {
         Demand { servers: self.task_nodes(service), clients: self.ready(self.state.nodes().map(|(id, _)| id)), network: None }
     }
 
-    /// The tunnels that a demand lacks. The nodes report what a plain overlay lacks.
-    fn missing(&self, demand: &Demand<'_>) -> Vec<v1::MissingPath> {
-        if demand.network.is_some_and(|spec| !spec.encrypted) {
-            return Vec::new();
-        }
-        let of_pair = |a: NodeId, b: NodeId| {
-            let networks = demand.network.iter().map(|spec| spec.name.clone()).collect();
-            let missing = v1::MissingPath { networks, mesh: demand.network.is_none(), ..self.without_tunnel(a, b)? };
-            Some(missing.between(self.name(a), self.name(b)))
-        };
-        // Every such pair has a node behind NAT.
-        let pairs = self.public.keys().flat_map(|a| demand.peers_of(*a).into_iter().flatten().map(move |b| (*a, *b)));
-        pairs.filter_map(|(a, b)| of_pair(a, b)).take(MAX_MISSING).collect()
-    }
-
-    /// Why two nodes can have no tunnel, whatever the relays do.
-    fn without_tunnel(&self, a: NodeId, b: NodeId) -> Option<v1::MissingPath> {
-        if !self.are_apart(a, b) {
-            return None;
-        }
-        let old = [a.min(b), a.max(b)].into_iter().find(|id| self.state.node(*id).is_some_and(|node| !node.supports_relay()));
-        v1::MissingPath::without_relays(self.state.cluster()?.feature_level, old.map(|id| self.name(id)))
-    }
-
     fn lacks_relay(&self, a: NodeId, b: NodeId) -> bool {
-        self.are_apart(a, b) && self.state.relay_nodes().all(|(_, relay)| relay.state() != v1::NodeState::Ready)
-    }
-
-    fn are_apart(&self, a: NodeId, b: NodeId) -> bool {
         are_behind_different_nats(self.public.get(&a).copied(), self.public.get(&b).copied())
+            && self.state.relay_nodes().all(|(_, relay)| relay.state() != v1::NodeState::Ready)
     }
 
     fn needs_relay(&self, id: NodeId) -> bool {
@@ -156,7 +117,6 @@ impl<'a> Reachability<'a> {
 
 #[cfg(test)]
 mod tests {
-    use rcon_proto::v1::missing_path::Cause;
     use rcon_types::Role;
 
     use super::*;
@@ -181,10 +141,6 @@ mod tests {
         Reachability { state: &fixture.state, public: public.into() }
     }
 
-    fn pairs(prediction: &v1::PathPrediction) -> Vec<(String, Cause)> {
-        prediction.missing.iter().map(|missing| (format!("{}-{}", missing.from, missing.to), missing.cause())).collect()
-    }
-
     #[test]
     fn nodes_behind_different_nats_are_out_of_reach_only_without_a_relay() {
         let (mut fixture, nodes) = cluster();
@@ -195,11 +151,6 @@ mod tests {
         assert!(prediction.missing.is_empty() && prediction.mesh);
         assert_eq!(prediction.nodes_to_ask, [nodes[0], nodes[1], nodes[2]].map(convert::id_bytes));
 
-        describe(&mut fixture, nodes[2], v1::NodeDescription { feature_level: 5, ..description(4) });
-        assert_eq!(seen(&fixture, nodes).out_of_reach(nodes[0]), ["h4"]);
-        assert_eq!(pairs(&seen(&fixture, nodes).predict(&["web".to_owned()]).unwrap()), [("h2-h4".to_owned(), Cause::OldNode)]);
-
-        describe(&mut fixture, nodes[2], description(4));
         let relays: Vec<NodeId> = fixture.state.relay_nodes().map(|(id, _)| id).collect();
         relays.into_iter().for_each(|relay| fixture.set_state(relay, v1::NodeState::Down));
         assert_eq!(seen(&fixture, nodes).out_of_reach(nodes[2]), ["h2", "h3"]);

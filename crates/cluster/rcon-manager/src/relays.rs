@@ -2,21 +2,15 @@
 
 use rcon_proto::{
     cluster_ports::ClusterPort,
-    relays::{self, MAX_RELAYS, RELAYS_LEVEL, SHARED_PORT_LEVEL},
+    relays::{self, MAX_RELAYS},
     v1,
 };
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
 
-use crate::feature_level::require_level;
-
 /// Refuses to choose a node that cannot serve as a relay.
 pub(crate) fn check_node(state: &State, id: NodeId, node: &v1::Node) -> Result<(), Failure> {
-    require_level(state, RELAYS_LEVEL, "use relays")?;
     let name = hostname(node);
-    if !node.supports_relay() {
-        return Err(refused(format!("node `{name}` runs a release without relays")).hint("upgrade rcond on that node first"));
-    }
     if node.is_behind_nat() {
         let hint = "choose a node that all others reach; behind a router that forwards the cluster's ports, join with --advertise-addr";
         return Err(refused(format!("node `{name}` is behind NAT, so other nodes cannot reach it as a relay")).hint(hint));
@@ -26,30 +20,22 @@ pub(crate) fn check_node(state: &State, id: NodeId, node: &v1::Node) -> Result<(
             refused(format!("a cluster has at most {MAX_RELAYS} relays")).hint("`rconctl node update --relay=false NODE` removes one")
         );
     }
-    if state.routes().next().is_some() && state.cluster().is_some_and(|cluster| cluster.relay_port == HTTPS_PORT) {
-        check_can_share(node)?;
-    }
     state.cluster().map_or(Ok(()), |cluster| check_ports_of_node(state, cluster, id, node))
 }
 
 /// Refuses a relay port that is in use for something else on a node that would serve on it. The state refuses those of overlays.
 pub(crate) fn check_port(state: &State, cluster: &v1::Cluster) -> Result<(), Failure> {
-    require_level(state, RELAYS_LEVEL, "use relays")?;
     let managers = state.managers().filter(|_| relays::managers_port(cluster) != 0);
     state.relay_candidates().chain(managers).try_for_each(|(id, node)| check_ports_of_node(state, cluster, id, node))
 }
 
-/// Refuses routes beside relays on port 443 while a release that cannot share the port would have to.
-pub(crate) fn check_sharing(state: &State, cluster: &v1::Cluster) -> Result<(), Failure> {
-    if cluster.relay_port != HTTPS_PORT {
+/// Refuses routes beside relays that have port 443 for themselves.
+pub(crate) fn check_sharing(cluster: &v1::Cluster) -> Result<(), Failure> {
+    if cluster.relay_port != HTTPS_PORT || cluster.shares_relay_port {
         return Ok(());
     }
-    require_level(state, SHARED_PORT_LEVEL, "share port 443 between relays and routes")?;
-    if !cluster.shares_relay_port {
-        let hint = "`rconctl swarm update --relay-port 443` shares it with routes and the control plane; or choose another port";
-        return Err(refused("routes need port 443/tcp, which the relays use".to_owned()).hint(hint));
-    }
-    state.relay_candidates().try_for_each(|(_, node)| check_can_share(node))
+    let hint = "`rconctl swarm update --relay-port 443` shares it with routes and the control plane; or choose another port";
+    Err(refused("routes need port 443/tcp, which the relays use".to_owned()).hint(hint))
 }
 
 /// Whether the managers' relay port is also that of a route.
@@ -79,11 +65,6 @@ pub(crate) fn check_no_worker_is_cut_off(state: &State, old: &v1::Cluster, new: 
 
 /// What a move of the relay port to `port` means for hosts that may use only one port. `state` is from before the move.
 pub(crate) fn port_warning(state: &State, port: u32) -> Option<String> {
-    if state.feature_level() < SHARED_PORT_LEVEL {
-        return Some(
-            "nodes still need the managers' control port (2377/tcp); repeat this command when all managers are upgraded".to_owned(),
-        );
-    }
     let old = relays::managers_port(state.cluster()?);
     let has_workers = state.nodes().any(|(_, node)| node.role() == v1::Role::Worker);
     (old != 0 && old != port && has_workers).then(|| {
@@ -92,14 +73,6 @@ pub(crate) fn port_warning(state: &State, port: u32) -> Option<String> {
 }
 
 const HTTPS_PORT: u32 = 443;
-
-fn check_can_share(node: &v1::Node) -> Result<(), Failure> {
-    if node.description.as_ref().is_some_and(|described| described.feature_level >= SHARED_PORT_LEVEL) {
-        return Ok(());
-    }
-    let message = format!("node `{}` runs a release whose relay cannot share port 443 with routes", hostname(node));
-    Err(refused(message).hint("upgrade rcond on that node, or choose another relay"))
-}
 
 /// Refuses an overlay port that would move the default port of relays while they are in use: firewalls are open for the old one.
 pub(crate) fn check_port_stays(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
@@ -219,38 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn a_node_behind_nat_an_old_one_and_a_ninth_are_refused() {
+    fn a_node_behind_nat_and_a_ninth_are_refused() {
         let mut fixture = Fixture::new();
-        let (hidden, old) = (add_node_behind_nat(&mut fixture, 2), fixture.add_node(3, Role::Worker));
-        describe(&mut fixture, old, v1::NodeDescription { feature_level: RELAYS_LEVEL - 1, ..description(3) });
+        let hidden = add_node_behind_nat(&mut fixture, 2);
         assert!(choose(&mut fixture, hidden).unwrap_err().message.starts_with("node `h2` is behind NAT"));
-        assert_eq!(choose(&mut fixture, old).unwrap_err().message, "node `h3` runs a release without relays");
         let nodes: Vec<NodeId> = (10..19).map(|number| fixture.add_node(number, Role::Worker)).collect();
         assert_eq!(nodes.into_iter().filter(|id| choose(&mut fixture, *id).is_ok()).count(), MAX_RELAYS);
-    }
-
-    #[test]
-    fn relays_cannot_be_configured_below_their_feature_level() {
-        let mut fixture = Fixture::new();
-        let mut snapshot = fixture.state.snapshot();
-        snapshot.cluster.as_mut().unwrap().feature_level = RELAYS_LEVEL - 1;
-        fixture.state = State::from_snapshot(snapshot).unwrap();
-        let manager = fixture.founded.node_id;
-        assert!(choose(&mut fixture, manager).unwrap_err().message.starts_with("the cluster cannot use relays yet"));
-        assert!(port_refusal(&fixture, 443).unwrap().starts_with("the cluster cannot use relays yet"));
-    }
-
-    #[test]
-    fn a_relay_of_an_earlier_release_does_not_share_its_port_with_routes() {
-        let mut fixture = Fixture::new();
-        let id = fixture.add_node(2, Role::Worker);
-        describe(&mut fixture, id, v1::NodeDescription { feature_level: RELAYS_LEVEL, ..description(2) });
-        fixture.apply(vec![Op::PutCluster(v1::Cluster { relay_port: 443, ..fixture.state.cluster().unwrap().clone() })]);
-        let check = |fixture: &Fixture| check_node(&fixture.state, id, fixture.state.node(id).unwrap());
-        assert_eq!(check(&fixture), Ok(()));
-        let routes = vec![rcon_proto::routes::parse("a.org:80").unwrap()];
-        fixture.create_service(v1::ServiceSpec { routes, ..service_spec("web", &[], None) });
-        assert!(check(&fixture).unwrap_err().message.ends_with("cannot share port 443 with routes"));
     }
 
     #[test]

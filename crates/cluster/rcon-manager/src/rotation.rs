@@ -18,13 +18,9 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     authority::{authority, roots},
-    feature_level::require_level,
     replica::Change,
     tokens,
 };
-
-/// The feature level that brought all this.
-const LEVEL: u32 = 2;
 
 /// A root that is to take over, and what is made with it.
 pub struct Next {
@@ -47,9 +43,8 @@ impl Next {
 /// Begins to turn to another root.
 ///
 /// # Errors
-/// While another one takes over, or a node is too old to follow.
+/// While another one takes over, or if it is the current one.
 pub fn begin(state: &State, next: &Next, now: SystemTime) -> Result<Change, Failure> {
-    require_level(state, LEVEL, "rotate its root CA")?;
     let refuse = |message: String, hint: &str| Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     let old = authority(state)?;
     let cluster = state.cluster().ok_or_else(|| Failure::new(FailureKind::Internal, "there is no cluster"))?;
@@ -62,10 +57,6 @@ pub fn begin(state: &State, next: &Next, now: SystemTime) -> Result<Change, Fail
     }
     if next.authority.root_key_digest() == old.root_key_digest() {
         return refuse("this is already the cluster's root CA".to_owned(), "create one with another key");
-    }
-    let too_old = state.nodes().find(|(_, node)| node.description.as_ref().is_none_or(|described| described.feature_level < LEVEL));
-    if let Some((_, node)) = too_old {
-        return refuse(format!("node `{}` is too old for a root CA rotation", hostname(node)), "upgrade rcond on that node first");
     }
     let written = v1::Cluster {
         root_certificates_pem: roots(state)?.after(&next.authority.roots()?)?.to_pem().into(),
@@ -183,15 +174,5 @@ mod tests {
         renew(&mut fixture, 2, &second);
         assert_eq!(view(&fixture.state).unwrap().trusting, 2);
         assert_eq!(fixture.state.cluster().unwrap().certificate_life_s, 7200);
-    }
-
-    #[test]
-    fn a_node_that_could_not_follow_keeps_the_root_as_it_is() {
-        let mut fixture = Fixture::new();
-        let id = convert::id_bytes(fixture.add_node(2, Role::Worker));
-        let old = v1::NodeDescription { feature_level: 1, ..description(2) };
-        fixture.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id: id, description: Some(old) })]);
-        let refusal = begin(&fixture.state, &next(&fixture), now()).unwrap_err();
-        assert!(refusal.message.contains("`h2` is too old") && refusal.hint.is_some(), "{refusal}");
     }
 }

@@ -1,11 +1,7 @@
 //! When a backup is due, which nodes get it, and what is recorded of it. Pure.
 
 use rcon_backup::{BackupName, Reason};
-use rcon_proto::{
-    Bytes, Message,
-    backups::{BACKUPS_LEVEL, INTERVAL_MS},
-    v1,
-};
+use rcon_proto::{Bytes, Message, backups::INTERVAL_MS, v1};
 use rcon_state::State;
 use rcon_types::{Failure, NodeId, Revision};
 use sha2::{Digest as _, Sha256};
@@ -44,19 +40,8 @@ impl Changes {
         }
         let delay_ms = BACKUP_DELAY_MS + BACKUP_DELAY_PER_NODE_MS * state.node_count() as u64;
         let has_changed = self.since_ms.is_some_and(|since_ms| now_ms.abs_diff(since_ms) >= delay_ms);
-        (has_changed || (may_retry && !status.error.is_empty() && could_improve(state, status))).then_some(Reason::Change)
+        (has_changed || (may_retry && !status.error.is_empty())).then_some(Reason::Change)
     }
-}
-
-/// Whether another attempt could store more than the last, or lack no copy. It cannot while only nodes of an older release lack a copy.
-fn could_improve(state: &State, status: &v1::BackupStatus) -> bool {
-    status.created_ms != status.attempted_ms
-        || status.node_ids.len() >= wanted_copies(state)
-        || ready(state).any(|(_, node)| can_store(node) && !status.node_ids.contains(&node.id))
-}
-
-fn can_store(node: &v1::Node) -> bool {
-    node.description.as_ref().is_some_and(|described| described.feature_level >= BACKUPS_LEVEL)
 }
 
 fn is_outdated(state: &State, status: &v1::BackupStatus) -> bool {
@@ -109,7 +94,7 @@ fn fingerprint(state: &State) -> Bytes {
 pub fn candidates(state: &State, leader: NodeId) -> Vec<(NodeId, String)> {
     let nodes = state.nodes().filter(|(id, node)| *id == leader || node.state() == v1::NodeState::Ready);
     let ranked = nodes.filter_map(|(id, node)| {
-        let described = node.description.as_ref().filter(|_| can_store(node))?;
+        let described = node.description.as_ref()?;
         Some(((id != leader, node.manager.is_none(), described.behind_nat), &described.hostname, id))
     });
     let mut ranked: Vec<_> = ranked.collect();
@@ -159,8 +144,7 @@ impl Attempt {
         }
         let one_line = |failure: &Failure| [std::slice::from_ref(&failure.message), &failure.causes[..]].concat().join(": ");
         let reasons: Vec<String> = self.failures.iter().map(one_line).collect();
-        let why = if reasons.is_empty() { "the other nodes run an older release".to_owned() } else { reasons.join("; ") };
-        let error = format!("the backup was stored on {} of {wanted} nodes: {why}", self.node_ids.len());
+        let error = format!("the backup was stored on {} of {wanted} nodes: {}", self.node_ids.len(), reasons.join("; "));
         error.chars().filter(|character| !character.is_control()).take(BACKUP_ERROR_CHARS).collect()
     }
 }

@@ -84,32 +84,14 @@ fn the_error_of_a_backup_ends_once_the_nodes_that_missed_it_are_down() {
 }
 
 #[test]
-fn a_backup_that_only_older_nodes_lack_is_repeated_when_one_is_upgraded() {
-    let (mut fixture, nodes) = four_nodes();
-    let describe = |fixture: &mut Fixture, number: u8, feature_level| {
-        let description = Some(v1::NodeDescription { feature_level, ..description(number) });
-        let node_id = convert::id_bytes(nodes[usize::from(number) - 1]);
-        fixture.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id, description })]);
-    };
-    (2..=4).for_each(|number| describe(&mut fixture, number, 6));
-    assert!(record(&mut fixture, &nodes[..1], START).error.contains("older release"));
-    assert_eq!(due_soon(&fixture, START + BACKUP_RETRY_MS), None);
-    describe(&mut fixture, 2, 7);
-    assert_eq!(due_soon(&fixture, START + BACKUP_RETRY_MS), Some(Reason::Change));
-}
-
-#[test]
-fn backups_go_to_managers_first_behind_nat_last_and_never_to_an_older_release() {
+fn backups_go_to_managers_first_and_behind_nat_last() {
     let (mut fixture, nodes) = four_nodes();
     let manager = fixture.add_manager(5);
     fixture.set_state(manager, v1::NodeState::Ready);
-    let described =
-        [v1::NodeDescription { behind_nat: true, ..description(2) }, v1::NodeDescription { feature_level: 6, ..description(3) }];
-    for (node, described) in nodes[1..].iter().zip(described) {
-        fixture.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(*node), description: Some(described) })]);
-    }
+    let description = Some(v1::NodeDescription { behind_nat: true, ..description(2) });
+    fixture.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(nodes[1]), description })]);
     let chosen: Vec<NodeId> = plan::candidates(&fixture.state, manager).into_iter().map(|(node, _)| node).collect();
-    assert_eq!(chosen, [manager, nodes[0], nodes[3], nodes[1]]);
+    assert_eq!(chosen, [manager, nodes[0], nodes[2], nodes[3], nodes[1]]);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use rcon_proto::{
     Bytes, convert,
-    encryption::{DEFAULT_ENCRYPTION_LEVEL, ENCRYPTION_LEVEL},
     v1::{self, op::Op},
 };
 use rcon_state::State;
@@ -11,8 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     encryption::lowered_mtu,
-    feature_level::require_level,
-    limits::{FOLLOWED, FOLLOWED_LOOK, NAMED_IN_WARNING},
+    limits::{FOLLOWED, FOLLOWED_LOOK},
     replica::Change,
     reports::heard_everywhere,
     shared::Shared,
@@ -49,20 +47,7 @@ pub(super) async fn encrypt(shared: &Shared, request: &v1::EncryptNetworkRequest
 pub fn start(state: &State, reference: &str) -> Result<Option<Op>, Failure> {
     let (id, network) = state.network_by_reference(reference)?;
     let Some(spec) = network.spec.as_ref().filter(|spec| !spec.encrypted) else { return Ok(None) };
-    require_level(state, ENCRYPTION_LEVEL, "encrypt an existing network")?;
     let mtu = lowered_mtu(state, spec);
-    if mtu.is_some() {
-        require_level(state, DEFAULT_ENCRYPTION_LEVEL, "lower the MTU of an existing network")?;
-    }
-    // An older node confirms a revision before it has stored it, and could send cleartext again after a crash.
-    let nodes = state.nodes_of_network(id).filter_map(|node| state.node(node)?.description.as_ref());
-    let older = nodes.filter(|node| node.feature_level < ENCRYPTION_LEVEL).map(|node| node.hostname.as_str());
-    let older: Vec<&str> = older.take(NAMED_IN_WARNING).collect();
-    if !older.is_empty() {
-        let message =
-            format!("network `{}` cannot be encrypted: it has containers on nodes below feature level {ENCRYPTION_LEVEL}", spec.name);
-        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!("upgrade rcond on {}", older.join(", "))));
-    }
     Ok(Some(Op::EncryptNetwork(v1::EncryptNetwork { network_id: convert::id_bytes(id), mtu: mtu.unwrap_or(0), ..Default::default() })))
 }
 
@@ -74,7 +59,6 @@ fn keep_plain(state: &State, reference: &str) -> Result<Option<Op>, Failure> {
             Failure::new(FailureKind::FailedPrecondition, format!("network `{}` is encrypted, which cannot be undone", spec.name));
         return Err(failure.hint("create another one with `--opt encrypted=false`"));
     }
-    require_level(state, DEFAULT_ENCRYPTION_LEVEL, "record that a network stays plain")?;
     let op = Op::EncryptNetwork(v1::EncryptNetwork { network_id: convert::id_bytes(id), keep_plain: true, ..Default::default() });
     Ok(network.awaits_encryption(true).then_some(op))
 }
@@ -112,7 +96,7 @@ mod tests {
     use rcon_types::Role;
 
     use super::*;
-    use crate::fixture::{Fixture, description};
+    use crate::fixture::Fixture;
 
     #[test]
     fn a_node_is_awaited_until_it_confirms_or_is_removed_and_never_again() {
@@ -134,17 +118,6 @@ mod tests {
         fixture.apply(vec![Op::RemoveNode(convert::id_bytes(nodes[2]))]);
         assert_eq!(hear(&mut fixture, nodes[1]), ["", ""]);
         assert_eq!(fixture.state.network(id).unwrap().pending_encryption, None);
-    }
-
-    #[test]
-    fn an_older_node_prevents_encryption() {
-        let mut fixture = Fixture::new();
-        let (node, id) = (fixture.add_node(2, Role::Worker), fixture.add_network("backend", false));
-        let older = Some(v1::NodeDescription { feature_level: ENCRYPTION_LEVEL - 1, ..description(2) });
-        fixture.apply(vec![Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(node), description: older })]);
-        assert!(start(&fixture.state, "backend").is_ok());
-        fixture.add_endpoint(node, id, "web");
-        assert_eq!(start(&fixture.state, "backend").unwrap_err().hint.as_deref(), Some("upgrade rcond on h2"));
     }
 
     /// A cluster that does not encrypt by default, with the network `backend`, which says nothing about encryption.

@@ -68,7 +68,7 @@ pub(super) async fn check_node(shared: &Shared, state: &State, id: NodeId, node:
     Err(refusal(format!("node `{name}` cannot be a manager at {}", request.address), &unreached, nat.map(|nat| (nat, remedy))))
 }
 
-/// Refuses a host that joins as a manager from `from`, and that a manager cannot connect to. Older hosts have no greeting.
+/// Refuses a host that joins as a manager from `from`, and that a manager cannot connect to. A request without a greeting is not probed.
 pub(crate) async fn check_joiner(shared: &Shared, state: &State, join: &v1::JoinRequest, from: Option<IpAddr>) -> Result<(), Failure> {
     let Some(description) = join.description.as_ref().filter(|_| !join.greeting.is_empty()) else { return Ok(()) };
     let address = &description.control_address;

@@ -227,13 +227,7 @@ impl Analysis<'_> {
         let mut services: BTreeSet<ServiceId> =
             written.filter(|id| before.mesh_service(*id).or(after.mesh_service(*id)).is_some()).collect();
         let counts: Vec<(ServiceId, NodeId)> = if services.is_empty() { Vec::new() } else { after.changed_task_counts(before).collect() };
-        // Options conceal their host in the routes of other services too.
-        let conceals_others = services.iter().any(|id| {
-            let [old, new] = [before, after]
-                .map(|state| state.service(*id).and_then(|service| service.spec.as_ref()).map_or(&[][..], |spec| &spec.routes));
-            old != new && old.iter().chain(new).any(rcon_proto::v1::Route::has_options)
-        });
-        if conceals_others || !self.changed.peers.is_empty() || keys.iter().any(|key| matches!(key, ObjectKey::Network(_))) {
+        if !self.changed.peers.is_empty() || keys.iter().any(|key| matches!(key, ObjectKey::Network(_))) {
             services.extend(after.mesh_services().map(|(id, _)| id));
         }
         for id in services {

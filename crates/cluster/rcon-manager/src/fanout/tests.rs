@@ -48,7 +48,7 @@ impl Harness {
 
     pub fn follow(&self, fixture: &Fixture, node: NodeId) -> Follower<'_> {
         let subscription = self.subscribe(fixture, node);
-        let outbox = Outbox::new(node, &v1::Hello { accepts_parts: node.to_bytes()[0].is_multiple_of(2), ..Default::default() });
+        let outbox = Outbox::new(node);
         let mut follower = Follower { subscription, outbox, set: v1::Assignments::default() };
         follower.flush();
         follower
@@ -104,7 +104,6 @@ impl Follower<'_> {
         match message?.down? {
             Down::Full(set) if self.set.node.is_none() => self.set = set,
             Down::Delta(delta) => {
-                assert!(delta.parts.is_empty() || self.subscription.node.to_bytes()[0].is_multiple_of(2), "parts for an older node");
                 let (old, plain) = (self.set.clone(), expand(delta.clone()).unwrap());
                 self.set = apply_delta(old.clone(), plain.clone()).unwrap();
                 assert_eq!(canonical(plain), canonical(rcon_proto::assignments::delta(&old, &self.set)), "nothing needless is sent");

@@ -16,7 +16,7 @@ pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(),
         return Err(failure.hint("move them with `rconctl swarm update --relay-port PORT`"));
     }
     if !spec.routes.is_empty() {
-        crate::relays::check_sharing(state, cluster).map_err(|failure| failure.in_field("--route"))?;
+        crate::relays::check_sharing(cluster).map_err(|failure| failure.in_field("--route"))?;
     }
     let mut of_nodes = state.nodes().map(|(_, node)| ClusterPort::of_node(node, cluster.data_path_port, cluster.encrypted_port));
     let mut taken = of_nodes.next().unwrap_or_default();
@@ -51,7 +51,7 @@ pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Res
             return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("choose another port"));
         }
         if state.routes().next().is_some() {
-            crate::relays::check_sharing(state, new)?;
+            crate::relays::check_sharing(new)?;
         }
     } else {
         crate::relays::check_port_stays(state, old, new)?;

@@ -62,7 +62,7 @@ pub(super) fn warnings(state: &State, id: ServiceId) -> Vec<String> {
     if state.service(id).is_none_or(|service| service.mesh_routes.is_empty()) {
         return Vec::new();
     }
-    let problems = [ingress_problem(state), Backends::of(state, id).on_older_node(), proxy_problem(state), email_problem(state, id)];
+    let problems = [ingress_problem(state), proxy_problem(state), email_problem(state, id)];
     problems.into_iter().flatten().map(|(message, hint)| format!("--route: {message}; {hint}")).collect()
 }
 
@@ -104,34 +104,18 @@ fn proxy_problem(state: &State) -> Option<Problem> {
 /// The serving tasks of one service on nodes that are not down.
 struct Backends<'a> {
     service: &'a str,
-    /// Those that the proxies reach.
     serving: u64,
-    /// A node that has others, because its release has no routes.
-    older_node: Option<&'a str>,
 }
 
 impl<'a> Backends<'a> {
     fn of(state: &'a State, id: ServiceId) -> Self {
         let service = state.service(id).and_then(|service| service.spec.as_ref()).map_or("", |spec| &spec.name);
-        let mut backends = Self { service, serving: 0, older_node: None };
-        for (node, counts) in state.nodes_of_service(id).filter(|(_, counts)| counts.serving > 0) {
-            match state.node(node).filter(|node| node.state() != v1::NodeState::Down) {
-                Some(node) if node.supports_routes() => backends.serving += u64::from(counts.serving),
-                Some(node) => backends.older_node = node.description.as_ref().map(|described| described.hostname.as_str()),
-                None => {}
-            }
-        }
-        backends
+        let up = state.nodes_of_service(id).filter(|(node, _)| state.node(*node).is_some_and(|node| node.state() != v1::NodeState::Down));
+        Self { service, serving: up.map(|(_, counts)| u64::from(counts.serving)).sum() }
     }
 
     fn problem(&self) -> Option<Problem> {
         let without_tasks = || ("no task is serving".to_owned(), format!("`rconctl service ps {}` shows why", self.service));
-        self.on_older_node().or_else(|| (self.serving == 0).then(without_tasks))
-    }
-
-    fn on_older_node(&self) -> Option<Problem> {
-        let node = self.older_node?;
-        let hint = format!("upgrade rcond there, or move them with `rconctl service update --force {}`", self.service);
-        Some((format!("the tasks on node {node} get no requests, as its release has no routes"), hint))
+        (self.serving == 0).then(without_tasks)
     }
 }

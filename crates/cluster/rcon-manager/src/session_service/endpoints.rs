@@ -12,7 +12,7 @@ use rcon_proto::{
     policy_support::{self, PolicyNeeds},
     v1,
 };
-use rcon_state::{ObjectKey, State, limits::ADDRESSING_LEVEL};
+use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, NodeId};
 
 use crate::{replica::Change, shared::Shared, transaction::milliseconds};
@@ -134,13 +134,6 @@ fn check(network: &v1::Network, node: Option<&v1::Node>, translated: Option<IpAd
             description.hostname, spec.name
         );
         return refuse(message, "encrypted networks can: `rconctl network create --opt encrypted`, or `rconctl network encrypt NETWORK`");
-    }
-    if network.subnets.len() > 1 + usize::from(spec.ipv6) && description.feature_level < ADDRESSING_LEVEL {
-        let message = format!(
-            "network `{}` has several subnets of one address family, and node `{}` is too old for that",
-            spec.name, description.hostname
-        );
-        return refuse(message, "upgrade rcond there");
     }
     let support = description.policy_support.as_ref();
     if !PolicyNeeds::of(None, denies_by_default(&spec)).are_met_by(support) {

@@ -21,7 +21,6 @@ use crate::{
 #[derive(Debug)]
 pub struct Outbox {
     node: NodeId,
-    accepts_parts: bool,
     sent: Option<Sent>,
     /// Whether the node may confirm the last message with its next heartbeat.
     is_deferred: bool,
@@ -47,10 +46,10 @@ impl Sent {
 }
 
 impl Outbox {
-    /// The memory of a session of `node` that begins so.
+    /// The memory of a session of `node`.
     #[must_use]
-    pub const fn new(node: NodeId, hello: &v1::Hello) -> Self {
-        Self { node, accepts_parts: hello.accepts_parts, sent: None, is_deferred: false, awaited: 0 }
+    pub const fn new(node: NodeId) -> Self {
+        Self { node, sent: None, is_deferred: false, awaited: 0 }
     }
 
     /// Continues from this state if the hello shows that the node has its set, whoever sent it.
@@ -65,14 +64,12 @@ impl Outbox {
         if let Some(before) = &batch.before {
             self.quiet_until(before.clone());
         }
-        let (node, accepts_parts, mut is_awaited) = (self.node, self.accepts_parts, true);
+        let (node, mut is_awaited) = (self.node, true);
         // In a small cluster nodes confirm every delta at once.
         let may_defer = subscription.is_large();
         let is_unconfirmed = self.is_deferred && self.sent.as_ref().is_some_and(|sent| applied < sent.revision);
         let message = self.advance(&batch.after, |before| {
-            let shared =
-                subscription.delta(before, batch).and_then(|change| if accepts_parts { Some(change) } else { expand(change).ok() });
-            let mut change = shared.or_else(|| compare(node, before, &batch.after))?;
+            let mut change = subscription.delta(before, batch).or_else(|| compare(node, before, &batch.after))?;
             is_awaited = !std::mem::take(&mut change.confirm_with_heartbeat);
             // A client that has removed an allow list also waits for the nodes of new tasks.
             is_awaited |= !may_defer && !change.templates.is_empty();

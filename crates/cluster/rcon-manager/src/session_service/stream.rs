@@ -75,7 +75,7 @@ async fn serve(
         shared,
         node,
         seen_at: seen_at.map(convert::ip_bytes).unwrap_or_default(),
-        outbox: Outbox::new(node, &hello),
+        outbox: Outbox::new(node),
         registration: shared.sessions.begin(node)?,
         // After the registration, through which a restart of the fan-out ends the session.
         feed: shared.fanout.subscribe(&shared.replica, node),

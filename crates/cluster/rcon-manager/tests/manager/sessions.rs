@@ -423,7 +423,7 @@ async fn a_session_gets_shared_parts_and_may_confirm_later_when_the_cluster_grow
     let host = Host::init().await;
     with_network(&host, true).await;
     let two = host.join("h2", &host.worker_token).await.unwrap();
-    let mut session = Session::open(&two, v1::Hello { accepts_parts: true, ..Default::default() }).await;
+    let mut session = Session::open(&two, v1::Hello::default()).await;
     session.until("the full set", |set| set.node.is_some()).await;
     let create = |number: u16| {
         let description = Some(v1::NodeDescription { hostname: format!("n{number}"), ..Default::default() });

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::{
-    routes::{CONNECTED_ROUTES_LEVEL, MAX_CONNECTED_ROUTES, fingerprint},
+    routes::{MAX_CONNECTED_ROUTES, fingerprint},
     v1::{self, RouteFaultKind, RouteProtocol, RouteState},
 };
 use rcon_state::State;
@@ -17,7 +17,6 @@ const NAMED: usize = 3;
 /// What the proxies of the ingress nodes that are up report.
 pub(super) struct Proxies<'a> {
     nodes: Vec<&'a v1::NodeDescription>,
-    cluster_level: u32,
     /// By host and path, each with the name of its node.
     faults: BTreeMap<(&'a str, &'a str), Vec<(&'a str, RouteFaultKind)>>,
 }
@@ -32,19 +31,18 @@ impl<'a> Proxies<'a> {
                 faults.entry((fault.host.as_str(), fault.path.as_str())).or_default().push((node.hostname.as_str(), fault.kind()));
             }
         }
-        Self { nodes, cluster_level: state.feature_level(), faults }
+        Self { nodes, faults }
     }
 
     pub(super) fn all_have_problems(&self) -> bool {
         self.nodes.iter().all(|node| node.ingress_problem.is_some())
     }
 
-    /// The first nodes that have yet to report a connection to a task of the route, or a problem. Older ones never do.
+    /// The first nodes that have yet to report a connection to a task of the route, or a problem.
     pub(super) fn awaited(&self, route: &v1::Route, service: &str) -> Vec<String> {
         let wanted = fingerprint(&route.host, &route.path, service);
         let awaited = self.nodes.iter().filter(|node| {
-            node.feature_level.min(self.cluster_level) >= CONNECTED_ROUTES_LEVEL
-                && node.ingress_problem.is_none()
+            node.ingress_problem.is_none()
                 && node.connected_routes.len() < MAX_CONNECTED_ROUTES
                 && node.connected_routes.binary_search(&wanted).is_err()
                 && !node.route_faults.iter().any(|fault| fault.host == route.host && fault.path == route.path)

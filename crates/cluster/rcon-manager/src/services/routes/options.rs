@@ -1,27 +1,16 @@
-//! What the options of routes need of the cluster: its feature level, nodes that know them, and valid secrets. Pure.
+//! What the options of routes need of the cluster: valid secrets, and mesh ports for sticky tasks. Pure.
 
-use rcon_proto::{
-    routes::ROUTE_OPTIONS_LEVEL,
-    v1::{self, RouteState},
-};
+use rcon_proto::v1::{self, RouteState};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, ServiceId, htpasswd::Htpasswd};
 
 use super::Problem;
-use crate::{feature_level::require_level, limits::MESH_BACKENDS};
+use crate::limits::MESH_BACKENDS;
 
-/// Refuses options that would not work. A host that has options already stays changeable when an older node has joined.
+/// Refuses options that would not work.
 pub(crate) fn check(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
-    for route in spec.routes.iter().filter(|route| route.has_options()) {
-        require_level(state, ROUTE_OPTIONS_LEVEL, "have routes with options")?;
-        if !state.has_route_options(&route.host)
-            && let Some((message, hint)) = older_proxy(state, route)
-        {
-            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).in_field("--route"));
-        }
-        check_users(state, route).map_err(|failure| failure.in_field("--route"))?;
-    }
-    Ok(())
+    let mut routes = spec.routes.iter().filter(|route| route.has_options());
+    routes.try_for_each(|route| check_users(state, route)).map_err(|failure| failure.in_field("--route"))
 }
 
 /// Refuses data that the secret in a route's `auth` cannot have.
@@ -39,13 +28,13 @@ pub(crate) fn check_password_file(route: &v1::Route, data: &v1::SecretData) -> R
 
 /// Why the options of a stored route do not work everywhere.
 pub(super) fn problem(state: &State, id: ServiceId, route: &v1::Route) -> Option<(RouteState, Problem)> {
-    if !state.has_route_options(&route.host) {
+    if !route.has_options() {
         return None;
     }
     if let Err(failure) = check_users(state, route) {
         return Some((RouteState::Failing, (failure.message.clone(), failure.hint.clone().unwrap_or_default())));
     }
-    Some((RouteState::Degraded, older_proxy(state, route).or_else(|| sticky_problem(state, id, route))?))
+    Some((RouteState::Degraded, sticky_problem(state, id, route)?))
 }
 
 /// `apply` refuses a secret that does not exist.
@@ -54,22 +43,11 @@ fn check_users(state: &State, route: &v1::Route) -> Result<(), Failure> {
     secret.and_then(|(id, secret)| state.secret_data(id, secret.data_version)).map_or(Ok(()), |data| check_password_file(route, data))
 }
 
-fn older_proxy(state: &State, route: &v1::Route) -> Option<Problem> {
-    let mut up = rcon_planner::ingress_nodes(state).filter(|(_, node)| node.state() != v1::NodeState::Down);
-    let node = &up.find(|(_, node)| !node.supports_route_options())?.1.description.as_ref()?.hostname;
-    let hint = "upgrade rcond there, or leave the node out with `rconctl swarm update --ingress-constraint`";
-    Some((format!("ingress node {node} cannot serve {}, as its release has no route options", route.host), hint.to_owned()))
-}
-
 fn sticky_problem(state: &State, id: ServiceId, route: &v1::Route) -> Option<Problem> {
     let ports = &state.service(id)?.mesh_routes.iter().find(|wire| route.sticky && wire.route.as_ref() == Some(route))?.task_ports;
     let nodes: Vec<_> = state.nodes_of_service(id).filter(|(_, counts)| counts.serving > 0).collect();
-    let mut shared = nodes.iter().filter(|(_, counts)| counts.serving > 1).filter_map(|(node, _)| state.node(*node));
     let serving: usize = nodes.iter().map(|(_, counts)| counts.serving as usize).sum();
-    let (why, hint) = if let Some(node) = shared.find(|node| !node.supports_route_options()) {
-        let node = &node.description.as_ref()?.hostname;
-        (format!("node {node} has several tasks and an older release"), "upgrade rcond there, or set --replicas-max-per-node 1")
-    } else if nodes.len() > MESH_BACKENDS {
+    let (why, hint) = if nodes.len() > MESH_BACKENDS {
         (format!("a proxy uses the tasks of only {MESH_BACKENDS} nodes"), "place the tasks on fewer nodes with --constraint")
     } else if ports.iter().filter(|port| port.serving).count() < serving {
         ("the routing mesh has no ports left for its tasks".to_owned(), "use fewer sticky routes, or fewer tasks")

@@ -57,8 +57,8 @@ fn set_constraints(fixture: &mut Fixture, constraints: &[&str]) {
     fixture.apply(vec![Op::PutCluster(v1::Cluster { ingress, ..fixture.state.cluster().unwrap().clone() })]);
 }
 
-fn downgrade(fixture: &mut Fixture, number: u8) {
-    let description = Some(v1::NodeDescription { feature_level: 5, ..description(number) });
+fn rename(fixture: &mut Fixture, number: u8) {
+    let description = Some(v1::NodeDescription { hostname: "renamed".to_owned(), ..description(number) });
     fixture.apply(vec![Op::DescribeNode(v1::DescribeNode { node_id: vec![number; 16].into(), description })]);
 }
 
@@ -179,7 +179,7 @@ fn an_ingress_node_learns_of_each_change_of_the_tasks_behind_another_node() {
 
     step(&mut fixture, holder, |fixture| update(fixture, web, Some(plain("web", &["a.org:81"]))));
     assert!(step(&mut fixture, entry, |fixture| set_constraints(fixture, &["node.hostname==h3"])).ingress.is_none());
-    assert!(step(&mut fixture, holder, |fixture| downgrade(fixture, 3)).ingress.is_none());
+    assert!(step(&mut fixture, holder, |fixture| rename(fixture, 3)).ingress.is_none());
     assert!(step(&mut fixture, entry, |fixture| set_constraints(fixture, &[])).ingress.is_some());
     let last = step(&mut fixture, entry, |fixture| update(fixture, web, Some(plain("web", &[]))));
     assert!(last.ingress.is_none() && last.mesh_services.is_empty());
@@ -196,14 +196,12 @@ fn a_route_shows_why_no_request_reaches_a_task() {
     assert_eq!(shown(&fixture), "0 no task is serving");
     (1..).zip(nodes).for_each(|(slot, node)| _ = fixture.run_task(web, slot, node));
     assert_eq!((shown(&fixture).as_str(), warnings(&fixture.state, web).len()), ("2 ", 0));
-    downgrade(&mut fixture, 3);
-    assert_eq!(shown(&fixture), "1 the tasks on node h3 get no requests, as its release has no routes");
-    set_constraints(&mut fixture, &["node.hostname==h3"]);
-    assert_eq!(shown(&fixture), "1 no node that can run the proxy satisfies the ingress constraints");
-    assert_eq!(warnings(&fixture.state, web).len(), 2);
+    set_constraints(&mut fixture, &["node.hostname==h9"]);
+    assert_eq!(shown(&fixture), "2 no node that can run the proxy satisfies the ingress constraints");
+    assert_eq!(warnings(&fixture.state, web).len(), 1);
     set_constraints(&mut fixture, &["node.hostname==h2"]);
     fixture.set_state(nodes[0], v1::NodeState::Down);
-    assert_eq!(shown(&fixture), "0 all ingress nodes are down");
+    assert_eq!(shown(&fixture), "1 all ingress nodes are down");
 }
 
 #[test]
@@ -254,8 +252,7 @@ fn a_route_has_the_state_of_its_worst_problem_until_the_cause_ends() {
         ..description(number)
     };
     let first = fixture.state.nodes().find(|(_, node)| node.description.as_ref().unwrap().hostname == "h1").unwrap().0;
-    let older = v1::NodeDescription { feature_level: 6, ..description(3) };
-    for (id, described) in [(first, connected(1)), (node, connected(2)), (other, older)] {
+    for (id, described) in [(first, connected(1)), (node, connected(2)), (other, connected(3))] {
         let view = list(&fixture.state).remove(0);
         assert!(view.state() == Pending && view.problem.is_empty() && view.awaited_nodes.contains(&described.hostname), "{view:?}");
         fixture.apply(vec![Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(id), description: Some(described) })]);
@@ -309,7 +306,7 @@ fn options_that_conflict_with_other_routes_or_lack_their_secret_are_refused() {
 }
 
 #[test]
-fn only_ingress_nodes_are_assigned_an_htpasswd_file_and_older_releases_no_route_of_its_host() {
+fn only_ingress_nodes_are_assigned_an_htpasswd_file() {
     let mut fixture = Fixture::new();
     let [edge, inner] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
     set_constraints(&mut fixture, &["node.hostname==h2"]);
@@ -321,9 +318,6 @@ fn only_ingress_nodes_are_assigned_an_htpasswd_file_and_older_releases_no_route_
     let set = step(&mut fixture, edge, |fixture| _ = fixture.apply(vec![put]));
     assert_eq!(set.ingress.unwrap().password_files["users"].version, 2);
     assert_eq!(assignments(&fixture.state, inner).unwrap().ingress, None);
-    let visible =
-        set.mesh_services.iter().flat_map(|service| &service.routes).flat_map(|wire| &wire.route).map(|route| route.host.as_str());
-    assert_eq!(visible.filter(|host| !host.starts_with("CONCEALED ")).collect::<Vec<_>>(), ["b.org"]);
 }
 
 #[test]
