@@ -34,7 +34,7 @@ pub fn requested_key() -> RequestedKey {
 pub fn description(number: u8) -> v1::NodeDescription {
     v1::NodeDescription {
         hostname: format!("h{number}"),
-        feature_level: rcon_proto::levels::feature_level(),
+        feature_level: rcon_proto::format::CURRENT,
         data_address: vec![192, 168, 0, number].into(),
         underlay_mtu: 1500,
         wireguard_public_key: vec![number; 32].into(),

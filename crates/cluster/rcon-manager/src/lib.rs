@@ -18,7 +18,6 @@ mod cluster_read;
 mod control_service;
 mod encryption;
 mod fanout;
-mod feature_level;
 #[cfg(test)]
 mod fixture;
 mod ingress;

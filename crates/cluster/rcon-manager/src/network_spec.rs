@@ -9,7 +9,6 @@ use ipnet::IpNet;
 use rcon_proto::{
     convert,
     network_dns::{InvalidDns, NetworkDns},
-    policy::{POLICY_LEVEL, denies_by_default},
     v1,
 };
 use rcon_state::State;
@@ -21,7 +20,6 @@ use thiserror::Error;
 
 use crate::{
     assignments::Underlay,
-    feature_level::require_level,
     limits::{MTU_MAX, MTU_MIN, NAMED_IN_WARNING},
 };
 
@@ -114,11 +112,6 @@ pub fn normalise(spec: Option<v1::NetworkSpec>) -> Result<v1::NetworkSpec, SpecE
         0 | MTU_MIN..=MTU_MAX => Ok(spec),
         mtu => Err(SpecError::Mtu(mtu)),
     }
-}
-
-/// Refuses `policy=deny` while a manager would schedule tasks without regard to it.
-pub(crate) fn require_policy_level(state: &State, spec: &v1::NetworkSpec) -> Result<(), Failure> {
-    if denies_by_default(spec) { require_level(state, POLICY_LEVEL, "enforce network policy") } else { Ok(()) }
 }
 
 /// Takes the options out of `spec` that Docker's overlay driver would ignore. What looks like a misspelt `encrypted` stays, to be refused:

@@ -157,7 +157,7 @@ impl Replica {
 
 /// The heartbeat interval that the nodes of a state are told.
 pub fn heartbeat_interval(state: &State) -> Interval {
-    Interval::of_cluster(state.node_count(), state.feature_level())
+    Interval::of_cluster(state.node_count())
 }
 
 /// What came of a change.

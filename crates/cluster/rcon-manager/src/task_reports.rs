@@ -8,12 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use rcon_proto::{
-    Message, convert,
-    listening::LISTENING_LEVEL,
-    services::{REPORT_BATCH, TRAFFIC_LEVEL},
-    v1,
-};
+use rcon_proto::{Message, convert, services::REPORT_BATCH, v1};
 use rcon_state::{State, limits::MAX_STATUS_TEXT};
 use rcon_types::{MutexExt, NodeId, TaskId};
 use tokio::{
@@ -53,9 +48,6 @@ impl TaskReports {
             for text in [&mut status.error, &mut status.hint] {
                 text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
             }
-            status.withdrawn &= state.feature_level() >= TRAFFIC_LEVEL;
-            status.awaits_port &= state.feature_level() >= LISTENING_LEVEL;
-            status.listening.take_if(|_| state.feature_level() < LISTENING_LEVEL);
             if status.encoded_len() > STATUS_BYTES {
                 continue;
             }

@@ -3,7 +3,7 @@
 pub(crate) mod problems;
 
 use rcon_alerts::{Notification, SendError, Sender, Source, settings};
-use rcon_proto::{alerts::ALERTS_LEVEL, v1};
+use rcon_proto::v1;
 use rcon_rpc::{
     tonic::{Request, Response, Status},
     v1::{alerts_client::AlertsClient, alerts_server::AlertsHandler},
@@ -13,7 +13,6 @@ use rcon_types::{Failure, FailureKind};
 
 use crate::{
     authorise::table,
-    feature_level::require_level,
     replica::Change,
     shared::{ManagerGate, Shared, refused, reply},
 };
@@ -33,10 +32,7 @@ impl AlertsHandler for AlertsApi {
     async fn update(&self, request: Request<v1::UpdateAlertsRequest>) -> Result<Response<v1::AlertStatus>, Status> {
         let at = self.gate.admit(&table::UPDATE_ALERTS, &request).await?;
         let asked = request.into_inner();
-        let decide = |state: &State| {
-            require_level(state, ALERTS_LEVEL, "send alerts")?;
-            Ok(put(state, settings::update(&stored(state), &asked)?))
-        };
+        let decide = |state: &State| Ok(put(state, settings::update(&stored(state), &asked)?));
         let changed = at.shared.replica.change(decide).await.map_err(refused)?;
         let status = settings::status(&stored(&at.shared.replica.state()));
         if changed.applied.is_some() {

@@ -1,17 +1,14 @@
 //! The part of `swarm update` that concerns backups. Pure.
 
-use rcon_proto::{backups::BACKUPS_LEVEL, v1};
+use rcon_proto::v1;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
-
-use crate::feature_level::require_level;
 
 /// Applies the keys and the request for a backup in `asked` to `cluster`.
 pub fn update(state: &State, cluster: &mut v1::Cluster, asked: &v1::UpdateClusterRequest, now_ms: u64) -> Result<(), Failure> {
     if asked.backup_keys.is_none() && !asked.request_backup {
         return Ok(());
     }
-    require_level(state, BACKUPS_LEVEL, "back itself up")?;
     let status = cluster.backup_status.get_or_insert_default();
     match &asked.backup_keys {
         Some(keys) if *keys == v1::BackupKeys::default() => (cluster.backups, *status) = Default::default(),

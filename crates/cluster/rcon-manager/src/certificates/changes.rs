@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_acme::{Bundle, schedule};
 use rcon_proto::{
-    certificates::{CERTIFICATES_LEVEL, check_name},
+    certificates::check_name,
     convert,
     secrets::{self, SecretId},
     v1::{self, CertificateProblemKind as Kind, CertificateSource, SecretKind, op::Op},
@@ -14,7 +14,7 @@ use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
 use super::views::{Views, acme_settings, no_email};
-use crate::{feature_level::require_level, replica::Change, secrets::put};
+use crate::{replica::Change, secrets::put};
 
 /// The label of a certificate's secret; its value is the certificate's name.
 const SECRET_LABEL: &str = "rcon.certificate";
@@ -29,7 +29,6 @@ pub(super) fn create(
     secret_id: SecretId,
     now_ms: u64,
 ) -> Result<Option<Change>, Failure> {
-    require_level(state, CERTIFICATES_LEVEL, "store certificates")?;
     let name = &request.name;
     check_name(name).map_err(|rule| Failure::new(FailureKind::InvalidArgument, rule))?;
     if !request.replace && state.certificate(name).is_some_and(|old| old.issued.is_some()) {
@@ -99,7 +98,6 @@ fn paused_services(state: &State, secret: SecretId) -> Vec<String> {
 }
 
 pub(super) fn renew(state: &State, name: &str, now_ms: u64) -> Result<Option<Change>, Failure> {
-    require_level(state, CERTIFICATES_LEVEL, "order certificates")?;
     let views = Views::of(state, now_ms);
     let view = views.inspect(name)?;
     let refusal = |why: &str| Failure::new(FailureKind::FailedPrecondition, format!("certificate `{name}` cannot be renewed: {why}"));

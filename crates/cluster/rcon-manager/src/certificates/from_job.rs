@@ -7,12 +7,12 @@ use rcon_acme::{
     Bundle,
     job_labels::{HOSTS_LABEL, JobLabels, NAME_LABEL, PREFIX},
 };
-use rcon_proto::{certificates::UPLOAD_RENEWAL_LEVEL, secrets::SecretId, v1};
+use rcon_proto::{secrets::SecretId, v1};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 
 use super::changes;
-use crate::{feature_level::require_level, replica::Change};
+use crate::replica::Change;
 
 /// In the names of the issuers of Let's Encrypt's staging CA.
 const STAGING_ISSUER: &str = "(STAGING)";
@@ -33,7 +33,6 @@ pub(crate) fn check_spec(state: &State, spec: &v1::ServiceSpec) -> Result<(), Fa
     }
     let check = || {
         let Some(grant) = Grant::of_spec(spec.task.as_ref())? else { return Ok(()) };
-        require_level(state, UPLOAD_RENEWAL_LEVEL, "let a job renew a certificate")?;
         if spec.mode() != v1::ServiceMode::ReplicatedJob {
             return Err(invalid("only a job can renew a certificate").hint("add --mode replicated-job, and a --schedule"));
         }
@@ -53,7 +52,6 @@ impl Grant {
 
     /// Stores the job's certificate; `None` if it is the current one. `secret_id` is for the first.
     pub(crate) fn store(&self, state: &State, bundle: &Bundle, secret_id: SecretId, now_ms: u64) -> Result<Option<Change>, Failure> {
-        require_level(state, UPLOAD_RENEWAL_LEVEL, "let a job renew a certificate")?;
         let new = &bundle.issued;
         if new.hosts != self.hosts {
             let message =

@@ -3,17 +3,13 @@
 use std::time::SystemTime;
 
 use rcon_proto::{convert, v1};
-use rcon_state::{
-    State,
-    limits::{ADDRESSING_LEVEL, NAMES_LEVEL, NETWORK_OPTIONS_LEVEL},
-};
+use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId, NodeId, failure::Reason, network_options::VXLAN_ID};
 
 use crate::{
     assignments::Underlay,
     encryption,
-    feature_level::require_level,
-    network_spec::{normalise, require_policy_level, take_unknown_options, warnings},
+    network_spec::{normalise, take_unknown_options, warnings},
     random::{self, RandomError},
     replica::Change,
     reports::heard_everywhere,
@@ -27,17 +23,7 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let mut spec = normalise(spec)?;
     ignored.restore(&mut spec.options, &mut spec.ipam_options);
     let lowered_mtu = encryption::apply_default(&shared.replica.state(), &mut spec);
-    require_policy_level(&shared.replica.state(), &spec)?;
     let requested_vni = spec.options.get(VXLAN_ID).cloned();
-    if shared.replica.state().feature_level() < NETWORK_OPTIONS_LEVEL {
-        spec.options.remove(VXLAN_ID);
-    }
-    if spec.subnets.iter().any(|subnet| !subnet.reserved.is_empty()) {
-        require_level(&shared.replica.state(), ADDRESSING_LEVEL, "store auxiliary addresses")?;
-    }
-    if !(spec.dns_servers.is_empty() && spec.dns_search.is_empty() && spec.dns_options.is_empty()) {
-        require_level(&shared.replica.state(), NAMES_LEVEL, "store the DNS settings of a network")?;
-    }
     let id: NetworkId = random::id().map_err(RandomError::failure)?;
     let network =
         v1::Network { id: convert::id_bytes(id), created_ms: milliseconds(SystemTime::now()), spec: Some(spec), ..v1::Network::default() };

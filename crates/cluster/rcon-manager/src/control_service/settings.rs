@@ -3,23 +3,17 @@
 
 use ipnet::IpNet;
 use rcon_identity::{MINIMUM_CERTIFICATE_LIFE, UnlockKey};
-use rcon_proto::{
-    convert, encryption::DEFAULT_ENCRYPTION_LEVEL, relays::SHARED_PORT_LEVEL, routes::ROUTES_LEVEL, services::SERVICES_LEVEL, v1,
-};
+use rcon_proto::{convert, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    feature_level::require_level,
     limits::{CERTIFICATE_LIFE_S, FOLLOWED, FOLLOWED_LOOK, MAX_TASK_HISTORY},
     replica::Change,
     reports::heard_everywhere,
     shared::Shared,
 };
-
-/// The feature level that brought the lock.
-const LOCK_LEVEL: u32 = 2;
 
 /// Changes the settings, and names the nodes whose networks do not follow: a port that is free on most hosts may be taken on one.
 pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) -> Result<v1::UpdateClusterResponse, Failure> {
@@ -35,24 +29,13 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         if !asked.force {
             crate::relays::check_no_worker_is_cut_off(state, old, &new)?;
         }
-        if asked.task_history_limit.is_some() {
-            require_level(state, SERVICES_LEVEL, "keep a task history")?;
-        }
         if new.ingress != old.ingress {
-            require_level(state, ROUTES_LEVEL, "have settings for routes")?;
-            if asked.ingress.as_ref().is_some_and(v1::IngressUpdate::needs_options_level) {
-                require_level(state, rcon_proto::routes::ROUTE_OPTIONS_LEVEL, "have these settings for certificates")?;
-            }
             of_ingress = crate::certificates::settings::check(state, old.ingress.as_ref(), &new.ingress.clone().unwrap_or_default())?;
             of_ingress.extend(super::ingress_settings::warnings(old.ingress.as_ref(), new.ingress.as_ref()));
-        }
-        if asked.encrypt_overlays.is_some() {
-            require_level(state, DEFAULT_ENCRYPTION_LEVEL, "change the default for overlays")?;
         }
         shown = None;
         match asked.autolock {
             Some(true) if old.unlock_key.is_empty() => {
-                require_level(state, LOCK_LEVEL, "enable autolock")?;
                 new.unlock_key = new_key.as_bytes().to_vec().into();
                 shown = Some(new_key.reveal());
             }
@@ -80,7 +63,7 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
         data_path_port: asked.data_path_port.unwrap_or(old.data_path_port),
         encrypted_port: asked.encrypted_port.unwrap_or(old.encrypted_port),
         relay_port: asked.relay_port.unwrap_or(old.relay_port),
-        shares_relay_port: asked.relay_port.map_or(old.shares_relay_port, |port| port != 0 && old.feature_level >= SHARED_PORT_LEVEL),
+        shares_relay_port: asked.relay_port.map_or(old.shares_relay_port, |port| port != 0),
         encrypt_overlays: asked.encrypt_overlays.unwrap_or(old.encrypt_overlays),
         ..old.clone()
     };
@@ -178,12 +161,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_setting_the_relay_port_at_level_7_shares_it() {
-        let shares = |feature_level, relay_port| {
-            let old = v1::Cluster { feature_level, relay_port: 443, ..Default::default() };
+    fn only_setting_the_relay_port_shares_it() {
+        let shares = |relay_port| {
+            let old = v1::Cluster { relay_port: 443, ..Default::default() };
             changed(&old, &v1::UpdateClusterRequest { relay_port, ..Default::default() }).unwrap().shares_relay_port
         };
-        assert_eq!([shares(7, Some(443)), shares(7, None), shares(6, Some(443))], [true, false, false]);
+        assert_eq!([Some(443), None, Some(0)].map(shares), [true, false, false]);
     }
 
     #[test]

@@ -4,13 +4,12 @@ use rcon_planner::volumes::{
     Decision,
     standby::{Reports, Standbys, Started},
 };
-use rcon_proto::{replication::STANDBY_LEVEL, v1};
+use rcon_proto::v1;
 use rcon_types::Failure;
 use tokio::time::{Instant, sleep};
 
 use super::{all_reports, leader::log, standbys};
 use crate::{
-    feature_level::require_level,
     limits::{REPLICA_COMMAND_POLL, REPLICA_OUTAGE},
     services::volumes::run,
     shared::Shared,
@@ -44,7 +43,6 @@ async fn start(
     dry_run: bool,
     decide: impl Fn(Standbys<'_>) -> Result<Decision<Started>, Failure>,
 ) -> Result<Started, Failure> {
-    require_level(&shared.replica.read().await?, STANDBY_LEVEL, "keep standbys of volumes")?;
     let reports = all_reports(shared).await?;
     let decided = run(shared, dry_run, |state| {
         let Decision { edit, answer } = decide(standbys(state, &reports))?;

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use rcon_proto::{
     Message as _,
     convert::id_bytes,
-    replication::{MAX_ERROR_BYTES, MAX_IMAGE_VOLUMES, MAX_REPLICAS, STANDBY_LEVEL},
+    replication::{MAX_ERROR_BYTES, MAX_IMAGE_VOLUMES, MAX_REPLICAS},
     v1,
 };
 use rcon_types::{Failure, FailureKind, NodeId, VolumeName};
@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{exchange, standbys};
 use crate::{
-    feature_level::require_level,
     limits::{REPLICA_PAUSE, REPLICA_POLL},
     shared::Shared,
 };
@@ -22,7 +21,6 @@ use crate::{
 pub async fn sync(shared: &Shared, node: NodeId, request: v1::SyncReplicasRequest) -> Result<v1::SyncReplicasResponse, Failure> {
     let v1::SyncReplicasRequest { mut replicas, fingerprint: known } = request;
     check(&mut replicas)?;
-    require_level(&shared.replica.state(), STANDBY_LEVEL, "keep standbys of volumes")?;
     let reports = exchange(shared, v1::ReplicaReports { nodes: vec![v1::NodeReplicas { node_id: id_bytes(node), replicas }] }).await?;
     let (mut revisions, deadline) = (shared.replica.revision(), Instant::now() + REPLICA_POLL);
     shared.replica.read().await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_proto::{
     convert,
-    secrets::{self, SECRETS_LEVEL, SecretId, TEMPLATE_DRIVER},
+    secrets::{self, SecretId, TEMPLATE_DRIVER},
     v1::{self, PutMode, SecretKind, ServiceChange},
 };
 use rcon_rules::secret::template;
@@ -12,7 +12,7 @@ use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
 use super::known_kind;
-use crate::{feature_level::require_level, version};
+use crate::version;
 
 pub(crate) struct Decision {
     pub id: SecretId,
@@ -24,7 +24,6 @@ pub(crate) struct Decision {
 
 /// `new_id` is for a secret that does not exist yet.
 pub(crate) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: SecretId, now_ms: u64) -> Result<Decision, Failure> {
-    require_level(state, SECRETS_LEVEL, "store secrets and configs")?;
     let kind = known_kind(request.kind)?;
     let mode = PutMode::try_from(request.mode).map_err(|_| invalid("this version does not know that mode"))?;
     let (id, old) = find(state, kind, mode, &request.name)?.map_or((new_id, None), |(id, old)| (id, Some(old)));

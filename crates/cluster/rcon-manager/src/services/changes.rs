@@ -4,15 +4,13 @@ use std::time::SystemTime;
 
 use rcon_proto::{
     convert,
-    services::{SAFE_UPDATES_LEVEL, SERVICE_LOGINS_LEVEL, SERVICES_LEVEL},
     v1::{self, ServiceChange, op::Op},
 };
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, ServiceId, registry::ImageParts};
 
-use super::{older_clients::keep_unknown_fields, spec::normalise, views};
+use super::{spec::normalise, views};
 use crate::{
-    feature_level::require_level,
     random::{self, RandomError},
     replica::Change,
     shared::Shared,
@@ -27,7 +25,6 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
         asked.name = format!("service-{}", id.short());
     }
     let decide = |state: &State| {
-        require_services(state)?;
         let spec = normalise(state, asked.clone())?;
         let status = rcon_planner::status_after(None, &spec, ServiceChange::Create, milliseconds(SystemTime::now()));
         let relies_on = secret_keys(&spec);
@@ -44,11 +41,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
     let options = Options { login: request.login, keep_previous_spec: request.keep_previous_spec };
     change(shared, &request.service, ServiceChange::Update, options, |state, service| {
         version::require("service", request.spec_version, service.spec_version)?;
-        let mut asked = request.spec.clone().unwrap_or_default();
-        if let Some(current) = &service.spec {
-            keep_unknown_fields(&mut asked, current, request.client_feature_level);
-        }
-        let mut spec = normalise(state, asked)?;
+        let mut spec = normalise(state, request.spec.clone().unwrap_or_default())?;
         // A client that passes the stored JSON through while it changes other fields has made it outdated.
         if service.spec.as_ref().is_some_and(|current| current.docker_spec == spec.docker_spec && *current != spec) {
             spec.docker_spec.clear();
@@ -120,7 +113,7 @@ async fn change(
             change: kind.into(),
             status: Some(rcon_planner::status_after(Some(service), &spec, kind, milliseconds(SystemTime::now()))),
             spec: (kind == ServiceChange::Update).then_some(spec),
-            keep_previous_spec: keep_previous_spec && state.feature_level() >= SAFE_UPDATES_LEVEL,
+            keep_previous_spec,
         };
         Ok(Some(Change { ops: [Op::UpdateService(update)].into_iter().chain(login).collect(), relies_on }))
     };
@@ -152,38 +145,11 @@ fn login_op(state: &State, id: ServiceId, spec: Option<&v1::ServiceSpec>, login:
     let image = &spec?.task.as_ref()?.container.as_ref()?.image;
     let parts = ImageParts::of(image);
     let login = login.filter(|login| login.host == parts.host)?.clone();
-    let (service_id, repository) = if state.feature_level() >= SERVICE_LOGINS_LEVEL {
-        (convert::id_bytes(id), parts.repository.to_owned())
-    } else {
-        Default::default()
-    };
-    let login = v1::RegistryLogin { service_id, repository, ..login };
+    let login = v1::RegistryLogin { service_id: convert::id_bytes(id), repository: parts.repository.to_owned(), ..login };
     (state.service_login(id, image) != Some(&login)).then_some(Op::PutRegistryLogin(login))
 }
 
 /// If one of these gets a new version in between, the specification has to be pinned again.
 fn secret_keys(spec: &v1::ServiceSpec) -> Vec<ObjectKey> {
     spec.secrets().iter().filter_map(v1::SecretReference::id).map(ObjectKey::Secret).collect()
-}
-
-pub(super) fn require_services(state: &State) -> Result<(), Failure> {
-    require_level(state, SERVICES_LEVEL, "run services")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixture::Fixture;
-
-    #[test]
-    fn below_the_level_of_services_the_managers_to_upgrade_are_named() {
-        let mut fixture = Fixture::new();
-        let older = fixture.add_manager(2);
-        assert_eq!(require_services(&fixture.state), Ok(()));
-        let mut snapshot = fixture.state.snapshot();
-        snapshot.cluster.as_mut().unwrap().feature_level = 2;
-        snapshot.nodes.iter_mut().find(|node| node.id[..] == older.to_bytes()).unwrap().description.as_mut().unwrap().feature_level = 2;
-        let failure = require_services(&State::from_snapshot(snapshot).unwrap()).unwrap_err();
-        assert_eq!(failure.hint.as_deref(), Some("upgrade rcond on h2"));
-    }
 }

@@ -3,7 +3,6 @@
 mod changes;
 pub(crate) mod cluster_ports;
 mod enforcement;
-mod older_clients;
 mod policy_warnings;
 mod preview;
 mod rolled_back;

@@ -12,12 +12,10 @@ mod secrets;
 mod tests;
 
 use rcon_proto::{
-    Message, convert,
-    devices::{self, DEVICES_LEVEL},
-    services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, HOST_NETWORK_PORTS_LEVEL, INGRESS_NETWORK},
+    Message, convert, devices,
+    services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, INGRESS_NETWORK},
     v1::{self, PublishMode, ServiceMode},
 };
-use rcon_rules::log_driver::{FORWARDING_DRIVERS, LOG_OPTIONS_LEVEL};
 use rcon_state::{
     State,
     limits::{MAX_ALIASES, MAX_SERVICE_PORTS},
@@ -29,9 +27,6 @@ use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
 /// The longest duration in a specification: ten years. Sums of such times cannot overflow.
 const LONGEST_MS: u64 = 10 * 366 * 86_400_000;
 
-/// The feature level of `TaskSpec.restricts_api_socket`.
-const API_SOCKET_LEVEL: u32 = 8;
-
 pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
     check(spec.encoded_len() <= SPEC_BYTES, "the specification", format!("it has more than {SPEC_BYTES} bytes"))?;
     let mode = ServiceMode::try_from(spec.mode).map_err(|_| refusal("--mode", UNKNOWN))?;
@@ -41,29 +36,19 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
-    device_requests(state, task)?;
+    device_requests(task)?;
     secrets::normalise(state, task)?;
     let container = task.container.get_or_insert_default();
     container_settings(container)?;
-    if container.log.as_ref().is_some_and(|log| FORWARDING_DRIVERS.contains(&log.driver.as_str()) || !log.options.is_empty()) {
-        crate::feature_level::require_level(state, LOG_OPTIONS_LEVEL, "use this log driver or these log options in a service")
-            .map_err(|failure| failure.field("--log-driver"))?;
-    }
     networks(state, &mut container.networks).map_err(|failure| failure.field("--network"))?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
-    if spec.endpoint.iter().any(|endpoint| !endpoint.ports.is_empty()) && container.networks.iter().any(|on| on.network == "host") {
-        crate::feature_level::require_level(state, HOST_NETWORK_PORTS_LEVEL, "publish ports of tasks on network `host`")
-            .map_err(|failure| failure.field("--publish"))?;
-    }
     restrict_api_socket(state, &mut spec)?;
     routes::normalise(state, &mut spec).map_err(|failure| failure.field("--route"))?;
-    policy::normalise(state, &mut spec)?;
+    policy::normalise(&mut spec)?;
     order::normalise(state, &mut spec);
     drain::normalise(state, &mut spec);
-    required_volumes(state, &mut spec);
-    if rcon_planner::volumes::standby::validate(&spec)? {
-        crate::feature_level::require_level(state, rcon_proto::replication::STANDBY_LEVEL, "keep standbys of volumes")?;
-    }
+    required_volumes(&mut spec);
+    rcon_planner::volumes::standby::validate(&spec)?;
     super::cluster_ports::check_service(state, &spec)?;
     crate::certificates::from_job::check_spec(state, &spec)?;
     process::validate(state, &spec)?;
@@ -76,8 +61,8 @@ fn restrict_api_socket(state: &State, spec: &mut v1::ServiceSpec) -> Result<(), 
     let current = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
     let scaled = current.filter(|old| old.replicas != spec.replicas && (&old.labels, &old.endpoint) == (&spec.labels, &spec.endpoint));
     let task = spec.task.get_or_insert_default();
-    let is_exempt = state.feature_level() < API_SOCKET_LEVEL
-        || scaled.and_then(|old| old.task.as_ref()).is_some_and(|old| !old.restricts_api_socket && old.container == task.container);
+    let is_exempt =
+        scaled.and_then(|old| old.task.as_ref()).is_some_and(|old| !old.restricts_api_socket && old.container == task.container);
     let mounts = task.container.iter().flat_map(|container| &container.mounts);
     let mut sockets = mounts.filter(|mount| !is_exempt && mount.binds_api_socket_read_only()).peekable();
     task.restricts_api_socket = sockets.peek().is_some();
@@ -88,9 +73,9 @@ fn restrict_api_socket(state: &State, spec: &mut v1::ServiceSpec) -> Result<(), 
 }
 
 /// Keeps those that are mounted, which also limits their number.
-fn required_volumes(state: &State, spec: &mut v1::ServiceSpec) {
+fn required_volumes(spec: &mut v1::ServiceSpec) {
     let is_mounted = |name: &String| spec.task.iter().flat_map(v1::TaskSpec::named_volumes).any(|(_, volume)| volume.name == *name);
-    spec.required_volumes.retain(|name| state.has_copy_ids() && is_mounted(name));
+    spec.required_volumes.retain(is_mounted);
     spec.required_volumes.sort();
     spec.required_volumes.dedup();
 }
@@ -161,14 +146,11 @@ fn task_settings(task: &mut v1::TaskSpec, mode: ServiceMode) -> Result<(), Failu
     duration("--stop-drain", task.stop_drain_ms)
 }
 
-fn device_requests(state: &State, task: &v1::TaskSpec) -> Result<(), Failure> {
+fn device_requests(task: &v1::TaskSpec) -> Result<(), Failure> {
     for (flag, wire) in [("--gpus", task.reserved_devices()), ("--device", task.shared_devices())] {
         let requests = devices::requests(wire);
         let checked = device::check_limits(&requests).and_then(|()| requests.iter().try_for_each(device::DeviceRequest::check));
         checked.map_err(|reason| refusal(flag, reason))?;
-    }
-    if task.requests_devices() {
-        crate::feature_level::require_level(state, DEVICES_LEVEL, "give CDI devices to tasks")?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ mod tests;
 
 use rcon_proto::{
     convert,
-    services::{DEFAULT_MONITOR_MS, STACK_ROLLBACK_LEVEL},
+    services::DEFAULT_MONITOR_MS,
     v1::{self, RestartCondition, ServiceChange, TaskCause, TaskState, UpdateState, op::Op},
 };
 use rcon_state::{RollbackStep, SKIPPABLE_DEPLOY_MS, State, has_unconfirmed_routes};
@@ -13,7 +13,6 @@ use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::{Preview, changes::with_warnings, cluster_ports};
 use crate::{
-    feature_level::require_level,
     limits::VALIDATED_OBJECTS,
     random::{self, RandomError},
     replica::Change,
@@ -51,7 +50,7 @@ fn plan_save(state: &State, deploy: &v1::StackDeploy, now_ms: u64) -> Option<Op>
         !deploy.changed.is_empty() || !deploy.pruned.is_empty() || (saved.is_some() && state.services_of_stack(&deploy.stack).is_empty());
     let keep_services = saved.is_some_and(|saved| has_failed(state, saved, now_ms));
     let save = v1::SaveStack { deploy: Some(deploy.clone()), version: saved.map_or(0, |saved| saved.version), keep_services };
-    (has_effect && state.feature_level() >= STACK_ROLLBACK_LEVEL).then_some(Op::SaveStack(save))
+    has_effect.then_some(Op::SaveStack(save))
 }
 
 /// Whether what is saved is recent, and the latest deploy was interrupted or has left a service that does not work.
@@ -109,7 +108,7 @@ fn unknown_warning(state: &State, saved: &v1::SavedStack) -> Option<String> {
     (!names.is_empty()).then(|| format!("services that no saved deploy has added keep running: {names}; `rconctl service rm` removes them"))
 }
 
-/// Why a step goes back further than the user may think. Docker's CLI and older clients deploy without saving.
+/// Why a step goes back further than the user may think. Docker's CLI deploys without saving.
 fn image_risk(saved: &v1::SavedStack, step: &RollbackStep<'_>) -> Option<String> {
     let image = |spec: &Option<v1::ServiceSpec>| Some(spec.as_ref()?.task.as_ref()?.container.as_ref()?.image.clone());
     let (name, service, target) = (step.name, step.current?, image(&step.target)?);
@@ -129,7 +128,6 @@ fn plan_rollback(
     now_ms: u64,
 ) -> Result<(Option<Op>, v1::RollbackStackResponse), Failure> {
     let stack = request.stack.as_str();
-    require_level(state, STACK_ROLLBACK_LEVEL, "roll back a stack")?;
     let saved = state.saved_stack(stack).filter(|saved| !saved.services.is_empty()).ok_or_else(|| nothing_saved(state, stack))?;
     let steps = state.stack_rollback(saved);
     let mut response = v1::RollbackStackResponse { saved_ms: saved.saved_ms, ..Default::default() };

@@ -5,16 +5,14 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{
     Bytes, Message, convert,
-    secrets::SECRETS_LEVEL,
     v1::{self, op::Op},
 };
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId, NodeId, ServiceId};
 
-use super::{Preview, changes::require_services, spec::normalise, views};
+use super::{Preview, spec::normalise, views};
 use crate::{
     control_service::network_encryption,
-    feature_level::require_level,
     limits::VALIDATED_OBJECTS,
     random::{self, RandomError},
     secrets::known_kind,
@@ -23,11 +21,7 @@ use crate::{
 /// Stands for the data of a planned secret. It is an htpasswd file, as a route may name the secret.
 const PLANNED_DATA: &[u8] = b"planned:$2y$05$.....................................................";
 
-/// From this feature level on, every manager keeps all images of an index of builds.
-const IMAGE_INDEX_LEVEL: u32 = 7;
-
 pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> Result<v1::ValidateServicesResponse, Failure> {
-    require_services(state)?;
     let counts = [request.specs.len(), request.planned_networks.len(), request.planned_secrets.len(), request.planned_removals.len()];
     if counts.into_iter().chain([request.planned_encryptions.len()]).any(|count| count > VALIDATED_OBJECTS) {
         let message = format!("at most {VALIDATED_OBJECTS} services, networks or secrets can be validated together");
@@ -75,7 +69,7 @@ pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> R
 }
 
 fn propose_build_nodes(state: &State, services: &mut [v1::ValidatedService]) {
-    if state.feature_level() < IMAGE_INDEX_LEVEL || rcon_planner::architectures(state).len() < 2 {
+    if rcon_planner::architectures(state).len() < 2 {
         return;
     }
     let nodes: Vec<&v1::Node> = state.nodes().map(|(_, node)| node).collect();
@@ -91,13 +85,11 @@ fn plan_network(preview: &mut Preview, spec: &v1::NetworkSpec) -> Result<(), Fai
     if preview.state.network_by_name(&spec.name).is_some() {
         return Ok(());
     }
-    crate::network_spec::require_policy_level(&preview.state, spec)?;
     let network = v1::Network { id: random_id()?, spec: Some(crate::network_spec::normalise(Some(spec.clone()))?), ..Default::default() };
     preview.apply(Op::CreateNetwork(network)).map_err(|failure| failure.during(format!("network `{}` cannot be created", spec.name)))
 }
 
 fn plan_secret(preview: &mut Preview, planned: &v1::SecretName) -> Result<(), Failure> {
-    require_level(&preview.state, SECRETS_LEVEL, "store secrets and configs")?;
     let mut put = v1::PutSecret {
         secret: Some(v1::Secret { id: random_id()?, kind: planned.kind, name: planned.name.clone(), ..Default::default() }),
         data: Some(v1::SecretData { data: Bytes::from_static(PLANNED_DATA), ..Default::default() }),

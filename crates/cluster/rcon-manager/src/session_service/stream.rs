@@ -9,7 +9,6 @@ use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 use rcon_proto::{
     Bytes, convert,
     heartbeat::Interval,
-    levels::described_at,
     pieces,
     v1::{self, session_down::Down, session_up::Up},
 };
@@ -289,17 +288,11 @@ impl Session<'_> {
             return;
         }
         let state = self.shared.replica.state();
-        let is_stored = |wanted: &v1::NodeDescription| state.node(self.node).is_none_or(|node| node.description.as_ref() == Some(wanted));
-        if is_stored(wanted) {
-            return;
-        }
-        // What is newer than the cluster is written when the cluster's level has risen.
-        let wanted = described_at(wanted, state.cluster().map_or(0, |cluster| cluster.feature_level));
-        if is_stored(&wanted) {
+        if state.node(self.node).is_none_or(|node| node.description.as_ref() == Some(wanted)) {
             return;
         }
         let node_id = rcon_proto::convert::id_bytes(self.node);
-        let describe = v1::DescribeNode { node_id, description: Some(wanted) };
+        let describe = v1::DescribeNode { node_id, description: Some(wanted.clone()) };
         let shared = Arc::clone(self.shared);
         self.describing.spawn(async move { shared.replica.propose(Change::new(vec![v1::op::Op::DescribeNode(describe)]), &state).await });
     }

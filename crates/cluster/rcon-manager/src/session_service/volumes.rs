@@ -3,11 +3,11 @@
 use rcon_planner::volumes::inventory_update;
 use rcon_proto::{
     v1,
-    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, VOLUMES_LEVEL},
+    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES},
 };
 use rcon_types::{Failure, FailureKind, NodeId};
 
-use crate::{feature_level::require_level, replica::Change, shared::Shared};
+use crate::{replica::Change, shared::Shared};
 
 /// A conflict is not retried here: the other report may be the newer one, and the node knows what is true now.
 pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolumesRequest) -> Result<v1::ReportVolumesResponse, Failure> {
@@ -17,7 +17,6 @@ pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolu
     if report.volumes.iter().map(|volume| volume.uses.len()).sum::<usize>() > MAX_REPORTED_USES {
         return Err(Failure::new(FailureKind::InvalidArgument, format!("a node reports at most {MAX_REPORTED_USES} uses of volumes")));
     }
-    require_level(&shared.replica.state(), VOLUMES_LEVEL, "record volumes")?;
     let mut state = shared.replica.read().await?;
     let epoch = state.epoch();
     while let Some(update) = inventory_update(&state, node, &report) {

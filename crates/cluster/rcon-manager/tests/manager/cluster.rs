@@ -45,7 +45,7 @@ pub fn description(hostname: &str, control_address: &Address) -> v1::NodeDescrip
     let key = format!("{hostname:.>32}").into_bytes();
     v1::NodeDescription {
         hostname: hostname.to_owned(),
-        feature_level: rcon_proto::levels::feature_level(),
+        feature_level: rcon_proto::format::CURRENT,
         data_address: vec![127, 0, 0, 1].into(),
         underlay_mtu: 1500,
         wireguard_public_key: key.into(),

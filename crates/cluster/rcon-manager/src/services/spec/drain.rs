@@ -1,19 +1,19 @@
 //! Decides whether a service that names no `--stop-drain` gets the default wait for requests. Pure.
 
-use rcon_proto::{services::REQUEST_DRAIN_LEVEL, v1};
+use rcon_proto::v1;
 use rcon_state::State;
 
 pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) {
     let current = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
-    choose(spec, current, state.feature_level());
+    choose(spec, current);
 }
 
 /// The default alone replaces no task, so a Compose file that an earlier release has deployed stays unchanged.
-fn choose(spec: &mut v1::ServiceSpec, current: Option<&v1::ServiceSpec>, level: u32) {
+fn choose(spec: &mut v1::ServiceSpec, current: Option<&v1::ServiceSpec>) {
     let task = spec.task.get_or_insert_default();
     let is_wanted = std::mem::take(&mut task.drains_requests) && task.stop_drain_ms == 0;
     let is_only_change = current.is_some_and(|current| spec.has_same_work(current.task.as_ref(), current.endpoint.as_ref()));
-    let drains_requests = is_wanted && !is_only_change && level >= REQUEST_DRAIN_LEVEL && !spec.mode().is_job();
+    let drains_requests = is_wanted && !is_only_change && !spec.mode().is_job();
     spec.task.get_or_insert_default().drains_requests = drains_requests;
 }
 
@@ -29,17 +29,16 @@ mod tests {
     #[test]
     fn only_an_unset_stop_drain_gets_the_default_and_that_alone_replaces_no_task() {
         let (unset, zero) = (spec(true, 0, 0), spec(false, 0, 0));
-        for (name, mut asked, current, level, expected) in [
-            ("a new service", unset.clone(), None, 7, true),
-            ("an older cluster", unset.clone(), None, 6, false),
-            ("0s", zero.clone(), Some(&unset), 7, false),
-            ("a time from an older client", spec(true, 5, 0), Some(&unset), 7, false),
-            ("the same file again", unset.clone(), Some(&unset), 7, true),
-            ("the same file after an upgrade", unset.clone(), Some(&zero), 7, false),
-            ("a changed file after an upgrade", spec(true, 0, 1), Some(&zero), 7, true),
-            ("an update of a stored 0", spec(false, 0, 1), Some(&zero), 7, false),
+        for (name, mut asked, current, expected) in [
+            ("a new service", unset.clone(), None, true),
+            ("0s", zero.clone(), Some(&unset), false),
+            ("a time as well", spec(true, 5, 0), Some(&unset), false),
+            ("the same file again", unset.clone(), Some(&unset), true),
+            ("the same file after an upgrade", unset.clone(), Some(&zero), false),
+            ("a changed file after an upgrade", spec(true, 0, 1), Some(&zero), true),
+            ("an update of a stored 0", spec(false, 0, 1), Some(&zero), false),
         ] {
-            choose(&mut asked, current, level);
+            choose(&mut asked, current);
             assert_eq!(asked.task.unwrap().drains_requests, expected, "{name}");
         }
     }

@@ -1,24 +1,21 @@
 //! Chooses the update order of a service that names none. Pure.
 
-use rcon_proto::{
-    services::AUTOMATIC_ORDER_LEVEL,
-    v1::{self, PublishMode, UpdateOrder, mount::Source},
-};
+use rcon_proto::v1::{self, PublishMode, UpdateOrder, mount::Source};
 use rcon_state::State;
 
 pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) {
     let current = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
-    choose(spec, current, state.feature_level());
+    choose(spec, current);
 }
 
 /// A service that is updated stop-first may rely on that, so only a new one becomes start-first.
-fn choose(spec: &mut v1::ServiceSpec, current: Option<&v1::ServiceSpec>, level: u32) {
+fn choose(spec: &mut v1::ServiceSpec, current: Option<&v1::ServiceSpec>) {
     let is_wanted = match current {
         None => spec.replicas == Some(1) && !spec.routes.is_empty(),
         // A client may also restore an earlier specification.
         Some(current) => [current.update, current.rollback, spec.update].iter().flatten().any(is_automatically_start_first),
     };
-    let mut starts_first = is_wanted && level >= AUTOMATIC_ORDER_LEVEL && tasks_can_overlap(spec);
+    let mut starts_first = is_wanted && tasks_can_overlap(spec);
     for config in [&mut spec.update, &mut spec.rollback].into_iter().flatten() {
         if config.automatic_order {
             config.automatic_order = starts_first;
@@ -48,7 +45,7 @@ mod tests {
         let mut spec = v1::ServiceSpec { replicas: Some(1), routes: vec![v1::Route::default()], ..Default::default() };
         spec.request_automatic_orders([false; 2]);
         edit(&mut spec);
-        choose(&mut spec, current, AUTOMATIC_ORDER_LEVEL);
+        choose(&mut spec, current);
         spec
     }
 
@@ -79,11 +76,11 @@ mod tests {
 
     #[test]
     fn a_redeploy_keeps_the_order_unless_it_adds_a_writable_mount() {
-        let mut first = stored(None, |_| ());
+        let first = stored(None, |_| ());
         assert_eq!(stored(Some(&first), |_| ()), first);
         assert_eq!(starts_first(&stored(Some(&first), |spec| spec.replicas = Some(3))), [true; 2]);
         assert_eq!(starts_first(&stored(Some(&first), |spec| bind(spec, false))), [false; 2]);
-        choose(&mut first, None, AUTOMATIC_ORDER_LEVEL - 1);
-        assert_eq!((starts_first(&first), &stored(Some(&first), |_| ())), ([false; 2], &first));
+        let stop_first = v1::ServiceSpec { update: Some(Default::default()), rollback: Some(Default::default()), ..first };
+        assert_eq!(stored(Some(&stop_first), |_| ()), stop_first);
     }
 }

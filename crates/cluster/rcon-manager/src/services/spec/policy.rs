@@ -1,21 +1,14 @@
 //! Checks and normalises the allow lists of a specification whose networks, ports and routes are normalised.
 
-use rcon_proto::{
-    policy::{self, POLICY_LEVEL},
-    policy_support::has_lists,
-    v1,
-};
-use rcon_state::State;
+use rcon_proto::{policy, policy_support::has_lists, v1};
 use rcon_types::Failure;
 
 use super::refusal;
-use crate::feature_level::require_level;
 
-pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) -> Result<(), Failure> {
+pub(super) fn normalise(spec: &mut v1::ServiceSpec) -> Result<(), Failure> {
     spec.policy = policy::normalise(spec.policy.take())?;
     policy::labels::take_of_service(spec)?;
     let Some(policy) = &spec.policy else { return Ok(()) };
-    require_level(state, POLICY_LEVEL, "enforce network policy")?;
     if !has_lists(policy) {
         return Ok(());
     }
@@ -62,15 +55,10 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_refused_in_the_container_and_below_their_feature_level() {
+    fn lists_are_refused_in_the_container() {
         let fixture = Fixture::new();
         let mut misplaced = guarded(None, Some(8080), &[]);
         misplaced.task.as_mut().unwrap().container.as_mut().unwrap().policy = misplaced.policy.take();
         assert!(normalise(&fixture.state, misplaced).unwrap_err().message.contains("they belong to the service"));
-
-        let mut snapshot = fixture.state.snapshot();
-        snapshot.cluster.as_mut().unwrap().feature_level = POLICY_LEVEL - 1;
-        let failure = normalise(&State::from_snapshot(snapshot).unwrap(), guarded(None, Some(8080), &[])).unwrap_err();
-        assert!(failure.message.contains("cannot enforce network policy yet"), "{failure}");
     }
 }

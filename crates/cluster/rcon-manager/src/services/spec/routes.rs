@@ -1,14 +1,13 @@
 //! Checks and normalises the routes of a specification. Conflicts with other services are checked in `apply`.
 
 use rcon_proto::{
-    routes::{self, MAX_SERVICE_ROUTES, ROUTES_LEVEL},
+    routes::{self, MAX_SERVICE_ROUTES},
     v1,
 };
 use rcon_state::State;
 use rcon_types::Failure;
 
 use super::check;
-use crate::feature_level::require_level;
 
 const FLAG: &str = "--route";
 
@@ -17,7 +16,6 @@ pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) -> Result<(),
     if spec.routes.is_empty() {
         return Ok(());
     }
-    require_level(state, ROUTES_LEVEL, "have routes")?;
     check(spec.routes.len() <= MAX_SERVICE_ROUTES, FLAG, format!("a service has at most {MAX_SERVICE_ROUTES} routes"))?;
     check(!spec.mode().is_job(), FLAG, "a job cannot have routes")?;
     let mut networks = spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.networks);

@@ -72,17 +72,12 @@ fn a_refusal_names_the_flag() {
 }
 
 #[test]
-fn forwarding_log_drivers_and_log_options_need_feature_level_6() {
+fn forwarding_log_drivers_and_log_options_are_accepted() {
     let state = Fixture::new().state;
-    let mut snapshot = state.snapshot();
-    snapshot.cluster.as_mut().unwrap().feature_level = 5;
-    let older = rcon_state::State::from_snapshot(snapshot).unwrap();
     for (driver, options) in [("fluentd", vec![]), ("json-file", vec![("env-regex", "^APP_")])] {
         let mut spec = service_spec("web", &[], None);
         container(&mut spec).log = Some(rcon_rules::container::options::log_settings(driver, options).unwrap());
-        assert!(normalise(&state, spec.clone()).is_ok());
-        let failure = normalise(&older, spec).unwrap_err();
-        assert!(failure.message.ends_with("it is at feature level 5, and that needs 6"), "{failure}");
+        assert!(normalise(&state, spec).is_ok());
     }
 }
 
@@ -92,12 +87,7 @@ fn a_task_on_the_hosts_network_may_have_ports_in_host_mode() {
     container(&mut spec).networks = vec![attachment("host")];
     port(&mut spec).set_mode(v1::PublishMode::Host);
     let state = Fixture::new().state;
-    assert_eq!(normalise(&state, spec.clone()).unwrap().endpoint.unwrap().ports.len(), 1);
-
-    let mut snapshot = state.snapshot();
-    snapshot.cluster.as_mut().unwrap().feature_level = 5;
-    let failure = normalise(&rcon_state::State::from_snapshot(snapshot).unwrap(), spec).unwrap_err();
-    assert!(failure.message.ends_with("it is at feature level 5, and that needs 6"), "{failure}");
+    assert_eq!(normalise(&state, spec).unwrap().endpoint.unwrap().ports.len(), 1);
 }
 
 #[test]
@@ -139,7 +129,7 @@ fn a_stored_container_that_nodes_reject_does_not_block_other_changes() {
 }
 
 #[test]
-fn requests_for_devices_are_checked_and_need_their_feature_level() {
+fn requests_for_devices_are_checked() {
     let state = Fixture::new().state;
     let reserving = |driver: &str| {
         let mut spec = service_spec("web", &[], None);
@@ -149,10 +139,6 @@ fn requests_for_devices_are_checked_and_need_their_feature_level() {
     };
     normalise(&state, reserving("nvidia")).unwrap();
     assert!(normalise(&state, reserving("cdi")).unwrap_err().message.starts_with("--gpus: "));
-    let mut snapshot = state.snapshot();
-    snapshot.cluster.as_mut().unwrap().feature_level = rcon_proto::devices::DEVICES_LEVEL - 1;
-    let older = rcon_state::State::from_snapshot(snapshot).unwrap();
-    assert!(normalise(&older, reserving("nvidia")).unwrap_err().message.contains("feature level"));
 }
 
 #[test]

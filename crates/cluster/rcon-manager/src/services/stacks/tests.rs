@@ -238,17 +238,10 @@ fn a_pruned_service_returns_with_its_login_its_own_old_secret_and_the_current_ex
 }
 
 #[test]
-fn a_first_deploy_has_no_rollback_and_an_older_cluster_saves_nothing() {
-    let mut fixture = deployed(&[spec("a", "1")]);
+fn a_first_deploy_has_no_rollback() {
+    let fixture = deployed(&[spec("a", "1")]);
     let kinds = ["shop", "other"].map(|stack| plan_rollback(&fixture.state, &request(stack), 1).unwrap_err().kind);
     assert_eq!(kinds, [FailureKind::FailedPrecondition, FailureKind::NotFound]);
-
-    let mut snapshot = Fixture::new().state.snapshot();
-    snapshot.cluster.as_mut().unwrap().feature_level = 6;
-    fixture.state = State::from_snapshot(snapshot).unwrap();
-    deploy(&mut fixture, &[spec("a", "1")]);
-    assert_eq!(fixture.state.saved_stack("shop"), None);
-    assert!(plan_rollback(&fixture.state, &request("shop"), 1).unwrap_err().message.contains("feature level 6"));
 }
 
 #[test]
