@@ -13,7 +13,7 @@ use rcon_state::{ObjectKey, State};
 use rcon_types::{NetworkId, NodeId};
 
 use crate::{
-    assignments::{Underlay, assignments, cluster_view, managers_known_to, templates},
+    assignments::{Underlay, assignments, cluster_view, managers, templates},
     ingress,
 };
 
@@ -43,7 +43,7 @@ pub(crate) fn unshared(id: NodeId, before: &State, after: &State, keys: &BTreeSe
         out.cluster = new.filter(|new| old.as_ref() != Some(new));
     }
     if keys.iter().any(|key| matches!(key, ObjectKey::Node(_))) {
-        let (old, new) = (managers_known_to(before, id), managers_known_to(after, id));
+        let (old, new) = (managers(before), managers(after));
         out.managers = if old == new { Vec::new() } else { new };
     }
     if keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster)) {

@@ -1,14 +1,14 @@
 //! The cluster's default for the encryption of new overlays, and the MTU that encryption leaves. Pure.
 
-use rcon_proto::{encryption::DEFAULT_ENCRYPTION_LEVEL, v1};
-use rcon_state::State;
+use rcon_proto::v1;
+use rcon_state::{State, migrate};
 
 use crate::assignments::Underlay;
 
 /// Encrypts a new overlay, unless it or the cluster declines that. Returns a warning if that lowers its MTU.
 pub fn apply_default(state: &State, spec: &mut v1::NetworkSpec) -> Option<String> {
-    // The setting turns on when the last manager is upgraded. New overlays do not wait for that.
-    let is_default = |cluster: &v1::Cluster| cluster.encrypt_overlays || cluster.feature_level < DEFAULT_ENCRYPTION_LEVEL;
+    // The migration turns the setting on, and may be applied between this decision and its transaction.
+    let is_default = |cluster: &v1::Cluster| cluster.encrypt_overlays || !migrate::is_current(state);
     if !state.cluster().is_some_and(is_default) || spec.chooses_encryption() {
         return None;
     }

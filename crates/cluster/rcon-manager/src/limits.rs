@@ -83,7 +83,7 @@ pub const LIVENESS_TICK: Duration = Duration::from_millis(250);
 pub const MEMBERSHIP_TICK: Duration = Duration::from_millis(200);
 /// The same while all managers vote and nothing is written.
 pub const MEMBERSHIP_IDLE: Duration = Duration::from_secs(2);
-/// The least time between two checks whether the cluster can have another feature level, or drop an old root.
+/// The least time between two checks whether the cluster can migrate its state, or drop an old root.
 pub const CLUSTER_TICK: Duration = Duration::from_millis(200);
 /// How often the leader removes expired tokens.
 pub const TOKENS_TICK: Duration = Duration::from_secs(60);

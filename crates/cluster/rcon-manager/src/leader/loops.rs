@@ -3,14 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use rcon_proto::{convert, v1};
-use rcon_state::{ObjectKey, State};
+use rcon_state::{ObjectKey, State, migrate};
 use rcon_types::{Failure, MutexExt};
 use tokio::time::{sleep, timeout};
 
-use super::{
-    level,
-    membership::{Step, plan},
-};
+use super::membership::{Step, plan};
 use crate::{
     limits::{BEAT, CLUSTER_TICK, LIVENESS_TICK, MEMBERSHIP_IDLE, MEMBERSHIP_TICK, OPS_PER_TXN, SCAN_PAUSE_PER_NODE, TOKENS_TICK},
     liveness::core::Decision,
@@ -131,7 +128,7 @@ pub(super) async fn tokens(shared: Arc<Shared>) {
     }
 }
 
-/// Raises the cluster's feature level, and drops a root that nobody needs any more.
+/// Migrates the state to the current format, and drops a root that nobody needs any more.
 pub(super) async fn cluster(shared: Arc<Shared>) {
     let mut seen = None;
     let mut revisions = shared.replica.revision();
@@ -144,7 +141,11 @@ pub(super) async fn cluster(shared: Arc<Shared>) {
                 tracing::error!(%failure, "could not read the cluster's root CA");
                 None
             });
-            for (what, change) in [("has raised its feature level", level::next(&state)), ("has completed its root CA rotation", dropped)] {
+            let migration =
+                migrate::next(&state).map(|cluster| Change::new(vec![v1::op::Op::PutCluster(cluster)]).relying_on(ObjectKey::Cluster));
+            for (what, change) in
+                [("has migrated its state to the current format", migration), ("has completed its root CA rotation", dropped)]
+            {
                 let Some(change) = change else { continue };
                 match shared.replica.propose(change, &state).await {
                     Ok(_) => tracing::info!("the cluster {what}"),

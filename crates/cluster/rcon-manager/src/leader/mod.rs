@@ -1,12 +1,11 @@
 //! What only the leader does: it runs services, notes who is READY or DOWN, keeps the voters odd, sees demotions through, removes expired tokens, and sees changes of
-//! the cluster's root and of its version to their end.
+//! the cluster's root and of its format to their end.
 //!
 //! Begun and ended with the leadership. Each loop looks at the state as it is, takes the next step, and looks again: nothing is remembered
 //! between leaders but what is in the log, and a step that failed is decided anew.
 
 mod alerts;
 mod certificates;
-pub mod level;
 mod loops;
 pub mod membership;
 mod orchestration;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rcon_planner::{CompactOp, Plan, Planner};
 use rcon_raft::Mailbox;
-use rcon_state::{ObjectKey, State};
+use rcon_state::{ObjectKey, State, migrate};
 use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
@@ -30,6 +30,9 @@ async fn plan_until_failure(shared: &Shared) -> Result<std::convert::Infallible,
     let now_ms = || shared.replica.consensus().now_ms();
     let mailbox = shared.replica.subscribe_to_all();
     let mut state = shared.replica.read().await?;
+    if !migrate::is_plannable(&state) {
+        return Err(Failure::new(FailureKind::Unavailable, "the state awaits its migration"));
+    }
     let mut worker = Worker { planner: Planner::new(now_ms()), seed: random::id().map_err(RandomError::failure)?, ids: 0 };
     let mut changed = None;
     loop {

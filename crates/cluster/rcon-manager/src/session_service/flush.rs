@@ -187,7 +187,7 @@ mod tests {
 
         fn hello(&self, epoch: u64, last_revision: u64) -> Outbox {
             let hello = v1::Hello { epoch, last_revision, ..Default::default() };
-            let mut outbox = Outbox::new(self.node, &hello);
+            let mut outbox = Outbox::new(self.node);
             outbox.resume(&hello, self.fixture.state.clone());
             outbox
         }

@@ -1,11 +1,8 @@
 //! Which jobs the certificates of a state call for. Pure.
 
 use rcon_acme::schedule;
-use rcon_proto::{
-    certificates::{CERTIFICATES_LEVEL, UPLOAD_RENEWAL_LEVEL},
-    v1,
-};
-use rcon_state::State;
+use rcon_proto::v1;
+use rcon_state::{State, migrate};
 
 use crate::certificates::{
     changes::secret_id,
@@ -49,14 +46,14 @@ impl Job {
 
 /// The jobs, sorted.
 pub(super) fn plan(state: &State, now_ms: u64) -> Vec<Job> {
-    if state.feature_level() < CERTIFICATES_LEVEL {
+    if !migrate::is_plannable(state) {
         return Vec::new();
     }
     let views = Views::of(state, now_ms);
     let hosts = views.acme_hosts();
     let unused = state.certificates().filter(|stored| !hosts.contains(stored.name.as_str()) && is_obsolete(state, stored, now_ms));
     let mut jobs: Vec<Job> = unused.map(|stored| Job::Discard(stored.name.clone())).collect();
-    let unmarked = state.certificates().filter(|stored| state.feature_level() >= UPLOAD_RENEWAL_LEVEL && has_stale_mark(stored, now_ms));
+    let unmarked = state.certificates().filter(|stored| has_stale_mark(stored, now_ms));
     jobs.extend(unmarked.map(|stored| Job::MarkExpiry(stored.name.clone())));
     let Some(settings) = acme_settings(state) else { return jobs };
     jobs.extend(state.certificates().filter(|stored| blocks_order(state, stored)).map(|stored| Job::TakeOver(stored.name.clone())));
