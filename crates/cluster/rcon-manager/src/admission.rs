@@ -1,13 +1,13 @@
 //! Checks of a node's hello before its session begins, so that a node which this manager cannot serve is not shown as ready.
 //!
-//! Two things are looked for: a node that has seen more than the managers have, because their disks were restored from an older snapshot,
-//! and a second host with a member's identity, because a disk was cloned.
+//! Three things are looked for: a node whose program is too old, a node that has seen more than the managers have, because their disks were
+//! restored from an older snapshot, and a second host with a member's identity, because a disk was cloned.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Mutex};
 
 use rcon_proto::v1;
 use rcon_raft::MembershipView;
-use rcon_state::{ObjectKey, State};
+use rcon_state::{ObjectKey, State, migrate};
 use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -70,6 +70,7 @@ impl ManagerGate {
 
 /// Returns when the node may have its session.
 pub(crate) async fn admit(shared: &Shared, node: NodeId, hello: &v1::Hello, source: Option<IpAddr>) -> Result<(), Failure> {
+    hello.description.iter().try_for_each(migrate::check_session).map_err(|failure| shared.admission.refuse(node, failure, None))?;
     catch_up(shared, node, hello).await?;
     if is_duplicate(shared, node, hello, source).await {
         let new = hello.description.as_ref().map_or("", |description| &description.control_address);
@@ -77,7 +78,8 @@ pub(crate) async fn admit(shared: &Shared, node: NodeId, hello: &v1::Hello, sour
             .hint("its data directory is a copy: run `rconctl swarm leave --force` there, and join it as a new node");
         return Err(shared.admission.refuse(node, failure, None));
     }
-    shared.admission.refusals.locked().retain(|refused, refusal| *refused != node || refusal.ahead_in.is_none());
+    // A session of the original says nothing about its copy.
+    shared.admission.refusals.locked().retain(|refused, refusal| *refused != node || refusal.failure.kind == FailureKind::AlreadyExists);
     Ok(())
 }
 

@@ -170,6 +170,12 @@ impl Fixture {
         self.apply(vec![v1::op::Op::SetDesiredState(set)]);
     }
 
+    /// Has a node say that its program has this format.
+    pub fn set_format(&mut self, id: NodeId, feature_level: u32) {
+        let description = self.state.node(id).unwrap().description.clone().map(|old| v1::NodeDescription { feature_level, ..old });
+        self.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(id), description })]);
+    }
+
     pub fn set_role(&mut self, id: NodeId, role: Role) {
         let node = self.state.node(id).unwrap().clone();
         self.apply(vec![v1::op::Op::UpdateNodeSpec(v1::Node { role: v1::Role::from(role).into(), ..node })]);

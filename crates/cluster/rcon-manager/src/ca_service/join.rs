@@ -7,7 +7,7 @@ use std::{net::IpAddr, time::SystemTime};
 
 use rcon_identity::{JoinSecret, RequestedKey};
 use rcon_proto::{convert, v1};
-use rcon_state::{ObjectKey, State, TokenId};
+use rcon_state::{ObjectKey, State, TokenId, migrate};
 use rcon_types::{Failure, FailureKind, MutexExt, NodeId, Role, failure::Reason};
 use thiserror::Error;
 
@@ -32,14 +32,6 @@ pub(super) enum JoinError {
     /// Its time is over.
     #[error("the join token has expired")]
     Expired,
-    /// A manager-to-be that cannot do what the cluster does.
-    #[error("this host supports feature level {has}, the cluster is at {needs}")]
-    FeatureLevel {
-        /// The host's.
-        has: u32,
-        /// The cluster's.
-        needs: u32,
-    },
     /// A repeated join cannot change the role.
     #[error("an earlier join has registered this host as the worker {0}")]
     AlreadyWorker(NodeId),
@@ -56,9 +48,6 @@ impl From<JoinError> for Failure {
         let (kind, hint) = match error {
             JoinError::Token | JoinError::Expired => {
                 (FailureKind::PermissionDenied, "print a valid one on a manager: `rconctl swarm join-token worker` (or `manager`)")
-            }
-            JoinError::FeatureLevel { .. } => {
-                (FailureKind::FailedPrecondition, "upgrade rcond on this host, or join as a worker while no CA rotation is in progress")
             }
             JoinError::AlreadyWorker(_) => {
                 (FailureKind::FailedPrecondition, "remove that node with `rconctl node rm --force` on a manager, and join again")
@@ -80,31 +69,26 @@ pub(super) enum Decision {
 }
 
 /// Looks at a joiner. `digest` is that of the key which it has proved to hold.
-pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8]) -> Result<Decision, JoinError> {
+pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8]) -> Result<Decision, Failure> {
     if request.request_id.len() != REQUEST_ID_BYTES {
-        return Err(JoinError::Malformed("its id is not 16 bytes long"));
+        return Err(JoinError::Malformed("its id is not 16 bytes long").into());
     }
     if let Some(member) = state.node_by_public_key(digest) {
         let asked = JoinSecret::from_slice(&request.token_secret)
             .and_then(|secret| convert::role(state.token_by_secret_hash(&secret.hash())?.1.role));
         if asked == Some(Role::Manager) && state.node(member).is_some_and(|node| node.role() == v1::Role::Worker) {
-            return Err(JoinError::AlreadyWorker(member));
+            return Err(JoinError::AlreadyWorker(member).into());
         }
         return Ok(Decision::Member(member));
     }
     let secret = JoinSecret::from_slice(&request.token_secret).ok_or(JoinError::Token)?;
     let (id, token) = state.token_by_secret_hash(&secret.hash()).ok_or(JoinError::Token)?;
     if !secret.matches(&token.secret_sha256) {
-        return Err(JoinError::Token);
+        return Err(JoinError::Token.into());
     }
     let role = convert::role(token.role).ok_or(JoinError::Token)?;
     let description = request.description.as_ref().ok_or(JoinError::Malformed("it does not describe the host"))?;
-    let needs = state.cluster().map_or(0, |c| c.feature_level);
-    // An older worker would never say that it has turned to the new root.
-    let is_rotating = state.cluster().is_some_and(|cluster| !cluster.cross_signed_pem.is_empty());
-    if (role == Role::Manager || is_rotating) && description.feature_level < needs {
-        return Err(JoinError::FeatureLevel { has: description.feature_level, needs });
-    }
+    migrate::check_join(state, description)?;
     Ok(Decision::Admit { role, token: id, counted: token.uses_left > 0 || token.expires_ms != 0 })
 }
 
@@ -192,6 +176,8 @@ fn new_node(id: NodeId, role: Role, request: &v1::JoinRequest, key: &RequestedKe
 
 #[cfg(test)]
 mod tests {
+    use rcon_proto::format::{CURRENT, PREVIOUS};
+
     use super::*;
     use crate::{
         fixture::{Fixture, description, now},
@@ -225,11 +211,11 @@ mod tests {
         let state = &fixture.state;
         let good = decide(state, &request(&secret), &[9; 32]).unwrap();
         assert!(matches!(good, Decision::Admit { role: Role::Worker, counted: true, .. }), "{good:?}");
-        assert_eq!(decide(state, &request(&JoinSecret::from_bytes([4; 16])), &[9; 32]), Err(JoinError::Token));
+        assert_eq!(decide(state, &request(&JoinSecret::from_bytes([4; 16])), &[9; 32]), Err(JoinError::Token.into()));
         let short = v1::JoinRequest { token_secret: vec![3; 15].into(), ..request(&secret) };
-        assert_eq!(decide(state, &short, &[9; 32]), Err(JoinError::Token));
+        assert_eq!(decide(state, &short, &[9; 32]), Err(JoinError::Token.into()));
         let nameless = v1::JoinRequest { request_id: Default::default(), ..request(&secret) };
-        assert!(matches!(decide(state, &nameless, &[9; 32]), Err(JoinError::Malformed(_))));
+        assert_eq!(decide(state, &nameless, &[9; 32]), Err(JoinError::Malformed("its id is not 16 bytes long").into()));
     }
 
     #[test]
@@ -260,15 +246,20 @@ mod tests {
     }
 
     #[test]
-    fn an_old_host_joins_as_a_worker_alone() {
+    fn a_host_of_the_previous_format_joins_only_until_the_migration() {
         let Fixture { state, founded, .. } = Fixture::new();
-        let old = Some(v1::NodeDescription { feature_level: 0, ..description(9) });
-        let as_manager = v1::JoinRequest { description: old.clone(), ..request(founded.manager_token.secret()) };
-        assert_eq!(
-            decide(&state, &as_manager, &[9; 32]),
-            Err(JoinError::FeatureLevel { has: 0, needs: rcon_proto::levels::feature_level() })
-        );
-        let as_worker = v1::JoinRequest { description: old, ..request(founded.worker_token.secret()) };
-        assert!(decide(&state, &as_worker, &[9; 32]).is_ok());
+        for (of_state, of_host, joins) in
+            [(CURRENT, PREVIOUS, false), (PREVIOUS, PREVIOUS, true), (PREVIOUS, CURRENT, true), (PREVIOUS, PREVIOUS - 1, false)]
+        {
+            let mut snapshot = state.snapshot();
+            snapshot.cluster.as_mut().unwrap().feature_level = of_state;
+            let state = State::from_snapshot(snapshot).unwrap();
+            for token in [&founded.worker_token, &founded.manager_token] {
+                let description = Some(v1::NodeDescription { feature_level: of_host, ..description(9) });
+                let refusal = decide(&state, &v1::JoinRequest { description, ..request(token.secret()) }, &[9; 32]).err();
+                let expected = (!joins).then_some(FailureKind::FailedPrecondition);
+                assert_eq!(refusal.map(|failure| failure.kind), expected, "state {of_state}, host {of_host}");
+            }
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use rcon_proto::{convert, v1};
 use rcon_raft::{MembershipView, Participant};
-use rcon_state::State;
+use rcon_state::{State, migrate};
 use rcon_types::{Failure, FailureKind, NodeId, Role};
 
 use super::nodes::lives;
@@ -11,7 +11,7 @@ use crate::assignments::control_address;
 /// Whether a node may become a manager.
 ///
 /// # Errors
-/// When nobody can reach it, or its version cannot do what the cluster does.
+/// When nobody can reach it, or its program is outdated.
 pub fn check_promotion(node: &v1::Node, state: &State) -> Result<(), Failure> {
     let refuse = |message: String, hint: &str| Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     let description = node.description.clone().unwrap_or_default();
@@ -22,12 +22,7 @@ pub fn check_promotion(node: &v1::Node, state: &State) -> Result<(), Failure> {
             "set one: `rconctl node update --addr HOST:PORT`",
         );
     }
-    let level = state.cluster().map_or(0, |c| c.feature_level);
-    if description.feature_level < level {
-        let message = format!("node `{name}` supports feature level {}, the cluster is at {level}", description.feature_level);
-        return refuse(message, "upgrade rcond on that node first");
-    }
-    Ok(())
+    migrate::check_join(state, &description)
 }
 
 /// Whether a manager may go, demoted or removed: never the last one, and never so that those who are left have no quorum.
@@ -113,13 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_nobody_can_reach_is_not_promoted() {
+    fn a_node_that_is_outdated_or_that_nobody_can_reach_is_not_promoted() {
         let mut fixture = Fixture::new();
         let id = fixture.add_node(2, Role::Worker);
         let mut node = fixture.state.node(id).unwrap().clone();
         check_promotion(&node, &fixture.state).unwrap();
-        node.description.as_mut().unwrap().feature_level = 0;
-        assert!(check_promotion(&node, &fixture.state).unwrap_err().message.contains("feature level"));
+        node.description.as_mut().unwrap().feature_level = rcon_proto::format::PREVIOUS;
+        let outdated = migrate::check_join(&fixture.state, node.description.as_ref().unwrap()).unwrap_err();
+        assert_eq!(check_promotion(&node, &fixture.state), Err(outdated));
         node.description.as_mut().unwrap().control_address.clear();
         assert!(check_promotion(&node, &fixture.state).unwrap_err().message.contains("no address"));
     }

@@ -6,6 +6,7 @@ use rcon_proto::{
     Message,
     assignments::{apply_delta, parts::expand},
     convert,
+    format::PREVIOUS,
     pieces::Assembly,
     v1::{self, session_down::Down, session_up::Up},
 };
@@ -480,5 +481,24 @@ async fn the_tasks_that_a_reboot_has_ended_are_stored_before_their_node_is_ready
     assert!(!session.set.tasks.iter().any(v1::Task::is_serving), "the session began before the report was stored");
     host.until("h2 is ready", |_| state_of(&host, two.node_id()) == NodeState::Ready).await;
     assert_eq!(host.state().task(id).unwrap().state(), v1::TaskState::Failed);
+    host.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_the_previous_format_gets_a_session_and_an_older_one_does_not() {
+    let host = Host::init().await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let described = |feature_level| v1::NodeDescription { feature_level, ..description("h2", &host.address) };
+    let hello = |feature_level| v1::Hello { description: Some(described(feature_level)), ..Default::default() };
+
+    let mut refused = Session::open(&two, hello(PREVIOUS - 1)).await;
+    let status = timeout(DEADLINE, refused.down.message()).await.unwrap().unwrap_err();
+    let expected = rcon_state::migrate::check_session(&described(PREVIOUS - 1)).unwrap_err();
+    assert_eq!(rcon_rpc::status_to_failure(status).message, expected.message);
+    assert_ne!(state_of(&host, two.node_id()), NodeState::Ready);
+
+    let mut session = Session::open(&two, hello(PREVIOUS)).await;
+    let is_stored = |node: &v1::Node| node.description == Some(described(PREVIOUS)) && node.state() == v1::NodeState::Ready;
+    session.until("it is ready, with its description", |set| set.node.as_ref().is_some_and(is_stored)).await;
     host.shutdown().await;
 }
