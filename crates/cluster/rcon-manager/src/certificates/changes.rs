@@ -11,7 +11,7 @@ use rcon_proto::{
 };
 use rcon_rules::text::time_text;
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::views::{Views, acme_settings, no_email};
 use crate::{replica::Change, secrets::put};
@@ -55,7 +55,7 @@ pub(super) fn uploaded(state: &State, name: &str, bundle: &Bundle) -> Option<v1:
 
 /// Writes a certificate with a new chain from the CA or from a job.
 pub(crate) fn store(state: &State, certificate: v1::Certificate, pem: &str, new_id: SecretId, now_ms: u64) -> Result<Change, Failure> {
-    let skip_services = state.certificate(&certificate.name).and_then(secret_id).map(|id| paused_services(state, id)).unwrap_or_default();
+    let skip_services = state.certificate(&certificate.name).and_then(secret_id).map(|id| held_services(state, id)).unwrap_or_default();
     write(state, certificate, NewChain { pem, new_id, skip_services }, now_ms)
 }
 
@@ -83,18 +83,23 @@ fn write(state: &State, mut certificate: v1::Certificate, chain: NewChain<'_>, n
     Ok(Change::new(decision.op.map(Op::PutSecret).into_iter().chain([Op::PutCertificate(certificate)]).collect()))
 }
 
-/// The services with a secret whose update has paused while older tasks still serve. A new version would continue that update, and so
-/// replace tasks that work with ones that failed, at a time when nobody is watching.
-fn paused_services(state: &State, secret: SecretId) -> Vec<String> {
-    let mut names = Vec::new();
-    for (id, service) in state.services_of_secret(secret) {
-        let update = service.status.as_ref().and_then(|status| status.update.as_ref());
-        let is_paused = update.is_some_and(|update| matches!(update.state(), v1::UpdateState::Paused | v1::UpdateState::RollbackPaused));
-        if is_paused && state.tasks_of_service(id).any(|(_, task)| task.is_serving() && !rcon_planner::is_current(state, service, task)) {
-            names.extend(service.spec.as_ref().map(|spec| spec.name.clone()));
-        }
-    }
-    names
+/// The services that keep their version of a secret when it is renewed. The routes must get the new chain all the same.
+fn held_services(state: &State, id: SecretId) -> Vec<String> {
+    let next_version = state.secret(id).map_or(0, |secret| secret.data_version) + 1;
+    let held = state.services_of_secret(id).filter_map(|(service_id, service)| {
+        let spec = service.spec.as_ref()?;
+        let is_refused = rcon_planner::outdated::check_update(state, service, &spec.with_secret_version(id, next_version)).is_err();
+        (is_refused || is_paused(state, service_id, service)).then(|| spec.name.clone())
+    });
+    held.collect()
+}
+
+/// Whether an update has paused while older tasks still serve. A new version would continue that update, and so replace tasks that work
+/// with ones that failed, at a time when nobody is watching.
+fn is_paused(state: &State, id: ServiceId, service: &v1::Service) -> bool {
+    let update = service.status.as_ref().and_then(|status| status.update.as_ref());
+    update.is_some_and(|update| matches!(update.state(), v1::UpdateState::Paused | v1::UpdateState::RollbackPaused))
+        && state.tasks_of_service(id).any(|(_, task)| task.is_serving() && !rcon_planner::is_current(state, service, task))
 }
 
 pub(super) fn renew(state: &State, name: &str, now_ms: u64) -> Result<Option<Change>, Failure> {

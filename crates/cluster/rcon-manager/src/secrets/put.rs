@@ -65,8 +65,10 @@ pub(crate) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: Secr
         if request.skip_services.contains(&spec.name) {
             op.skipped_services.push(service.id.clone());
         } else {
-            op.updated_services.push(status_after(service, &spec.with_secret_version(id, next_version), now_ms));
-            response.updated_services.push(spec.name.clone());
+            let spec = spec.with_secret_version(id, next_version);
+            rcon_planner::outdated::check_update(state, service, &spec)?;
+            op.updated_services.push(status_after(service, &spec, now_ms));
+            response.updated_services.push(spec.name);
         }
     }
     response.updated_services.sort();

@@ -9,7 +9,10 @@ use rcon_proto::{
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, ServiceId, registry::ImageParts};
 
-use super::{spec::normalise, views};
+use super::{
+    spec::{check_runnable, normalise},
+    views,
+};
 use crate::{
     random::{self, RandomError},
     replica::Change,
@@ -53,7 +56,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
 
 pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
     change(shared, reference, ServiceChange::Rollback, Options::default(), |state, service| {
-        service.previous_spec.iter().try_for_each(|spec| super::cluster_ports::check_service(state, spec))?;
+        service.previous_spec.iter().try_for_each(|spec| check_runnable(state, spec))?;
         service.previous_spec.clone().map(Some).ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, format!("service `{reference}` has no previous specification"))
                 .hint("it was never updated, or its last update was rolled back automatically")

@@ -49,11 +49,18 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     drain::normalise(state, &mut spec);
     required_volumes(&mut spec);
     rcon_planner::volumes::standby::validate(&spec)?;
-    super::cluster_ports::check_service(state, &spec)?;
     crate::certificates::from_job::check_spec(state, &spec)?;
     process::validate(state, &spec)?;
     rcon_planner::validate(&spec)?;
+    check_runnable(state, &spec)?;
     Ok(spec)
+}
+
+/// Refuses a normalised specification that the cluster cannot run now. That may also hold for an earlier one, which a rollback restores.
+pub(super) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    super::cluster_ports::check_service(state, spec)?;
+    let current = state.service_by_name(&spec.name).and_then(|id| state.service(id));
+    current.map_or(Ok(()), |service| rcon_planner::outdated::check_update(state, service, spec))
 }
 
 /// A service from before the restriction keeps its access until it is deployed again. Scaling is no deploy, and must replace no task.

@@ -11,7 +11,7 @@ use rcon_proto::{
 use rcon_state::{RollbackStep, SKIPPABLE_DEPLOY_MS, State, has_unconfirmed_routes};
 use rcon_types::{Failure, FailureKind, ServiceId};
 
-use super::{Preview, changes::with_warnings, cluster_ports};
+use super::{Preview, changes::with_warnings, spec::check_runnable};
 use crate::{
     limits::VALIDATED_OBJECTS,
     random::{self, RandomError},
@@ -144,7 +144,7 @@ fn plan_rollback(
             }
             response.warnings.push(risk);
         }
-        step.target.iter().try_for_each(|spec| cluster_ports::check_service(state, spec))?;
+        step.target.iter().try_for_each(|spec| check_runnable(state, spec))?;
         let new_id: ServiceId = random::id().map_err(RandomError::failure)?;
         let (service_id, spec_version) =
             step.current.map_or_else(|| (convert::id_bytes(new_id), 0), |old| (old.id.clone(), old.spec_version));
