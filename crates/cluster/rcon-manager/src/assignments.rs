@@ -176,9 +176,10 @@ pub fn peer(node: &v1::Node) -> v1::Peer {
         public_key_digest: Default::default(),
         behind_nat: description.behind_nat,
         needs_relay: description.needs_relay,
-        supports_relay: node.supports_relay(),
-        supports_routes: node.supports_routes(),
-        supports_task_ports: node.supports_route_options(),
+        // Nodes of the previous format read these three.
+        supports_relay: true,
+        supports_routes: true,
+        supports_task_ports: true,
         applied_revision: 0,
     }
 }
