@@ -175,6 +175,22 @@ fn a_renewal_does_not_continue_a_paused_update_and_a_service_with_an_earlier_cha
 }
 
 #[test]
+fn a_renewal_is_stored_without_the_service_that_is_tied_to_an_outdated_node() {
+    let mut fixture = Fixture::new();
+    issue(&mut fixture, "a.test", "https://ca.test");
+    let (id, mut spec) = (changes::secret_id(fixture.state.certificate("a.test").unwrap()).unwrap(), service_spec("mail", &[], None));
+    let task = spec.task.as_mut().unwrap();
+    task.secrets = vec![v1::SecretReference { secret_id: id.to_bytes().to_vec().into(), data_version: 1, ..Default::default() }];
+    task.placement.get_or_insert_default().constraints = vec!["node.hostname==h2".to_owned()];
+    let (node, service) = (fixture.add_node(2, Role::Worker), fixture.create_service(spec));
+    fixture.run_task(service, 1, node);
+    fixture.set_format(node, rcon_proto::format::PREVIOUS);
+    issue(&mut fixture, "a.test", "https://ca.test");
+    let mounted = fixture.state.service(service).unwrap().spec.as_ref().unwrap().secrets()[0].data_version;
+    assert_eq!((fixture.state.secret(id).unwrap().data_version, mounted), (2, 1));
+}
+
+#[test]
 fn a_route_says_when_there_is_no_room_for_its_certificate() {
     let mut fixture = Fixture::new();
     set_acme(&mut fixture, "https://ca.test");

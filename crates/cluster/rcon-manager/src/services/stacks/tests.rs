@@ -1,5 +1,6 @@
 //! Deploys and rollbacks on the real state machine.
 
+mod outdated;
 mod routes;
 
 use rcon_proto::{
