@@ -7,9 +7,7 @@ use crate::assignments::Underlay;
 
 /// Encrypts a new overlay, unless it or the cluster declines that. Returns a warning if that lowers its MTU.
 pub fn apply_default(state: &State, spec: &mut v1::NetworkSpec) -> Option<String> {
-    // The migration turns the setting on, and may be applied between this decision and its transaction.
-    let is_default = |cluster: &v1::Cluster| cluster.encrypt_overlays || !migrate::is_current(state);
-    if !state.cluster().is_some_and(is_default) || spec.chooses_encryption() {
+    if !migrate::encrypts_overlays(state) || spec.chooses_encryption() {
         return None;
     }
     spec.set_encrypted(true);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{convert, v1};
 use rcon_rpc::Address;
-use rcon_state::{State, migrate};
+use rcon_state::State;
 use rcon_types::NodeId;
 
 use crate::{assignments::control_address, limits::BEAT, replica::Change, shared::Shared};
@@ -39,7 +39,7 @@ pub(crate) async fn record(shared: &Shared, node: NodeId, address: &str) -> bool
 
 /// `None` if the set has the address, or it means nothing on other hosts.
 fn new_address(state: &State, node: NodeId, reached_at: &str) -> Option<String> {
-    let cluster = state.cluster().filter(|_| migrate::is_plannable(state))?;
+    let cluster = state.cluster()?;
     let (node, mut address) = (state.node(node)?, reached_at.parse::<Address>().ok()?);
     if u32::from(address.port()) == cluster.relay_port {
         address = address.with_port(control_address(node).parse::<Address>().ok()?.port());

@@ -4,7 +4,7 @@
 use ipnet::IpNet;
 use rcon_identity::{MINIMUM_CERTIFICATE_LIFE, UnlockKey};
 use rcon_proto::{convert, v1};
-use rcon_state::{ObjectKey, State};
+use rcon_state::{ObjectKey, State, migrate};
 use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
@@ -42,7 +42,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
             Some(false) => new.unlock_key.clear(),
             Some(true) | None => {}
         }
-        Ok((new != *old).then(|| Change::new(vec![v1::op::Op::PutCluster(new)]).relying_on(ObjectKey::Cluster)))
+        // A default that the migration would override is proposed although it is stored, so that it is refused.
+        let is_change = new != *old || asked.encrypt_overlays.is_some_and(|encrypts| encrypts != migrate::encrypts_overlays(state));
+        Ok(is_change.then(|| Change::new(vec![v1::op::Op::PutCluster(new)]).relying_on(ObjectKey::Cluster)))
     };
     let changed = shared.replica.change(decide).await?;
     let Some(applied) = changed.applied else { return Ok(v1::UpdateClusterResponse::default()) };
