@@ -104,6 +104,14 @@ impl Replica {
         Ok(self.consensus.read().await?)
     }
 
+    /// Returns when the state has the current format.
+    ///
+    /// # Errors
+    /// While the managers are being upgraded, as a change of a specification would.
+    pub async fn require_migrated(&self) -> Result<(), Failure> {
+        Ok(self.consensus.require_migrated().await?)
+    }
+
     /// Proposes operations that rely on what was read in `state`, and waits until they are applied here.
     ///
     /// # Errors

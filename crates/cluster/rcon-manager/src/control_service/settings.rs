@@ -4,7 +4,7 @@
 use ipnet::IpNet;
 use rcon_identity::{MINIMUM_CERTIFICATE_LIFE, UnlockKey};
 use rcon_proto::{convert, v1};
-use rcon_state::{ObjectKey, State, migrate};
+use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
@@ -17,6 +17,10 @@ use crate::{
 
 /// Changes the settings, and names the nodes whose networks do not follow: a port that is free on most hosts may be taken on one.
 pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) -> Result<v1::UpdateClusterResponse, Failure> {
+    if asked.encrypt_overlays.is_some() {
+        // Also when the value is stored already: the migration overrides it.
+        shared.replica.require_migrated().await?;
+    }
     let new_key = UnlockKey::generate()?;
     let mut shown = None;
     let mut of_ingress = Vec::new();
@@ -42,9 +46,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
             Some(false) => new.unlock_key.clear(),
             Some(true) | None => {}
         }
-        // A default that the migration would override is proposed although it is stored, so that it is refused.
-        let is_change = new != *old || asked.encrypt_overlays.is_some_and(|encrypts| encrypts != migrate::encrypts_overlays(state));
-        Ok(is_change.then(|| Change::new(vec![v1::op::Op::PutCluster(new)]).relying_on(ObjectKey::Cluster)))
+        Ok((new != *old).then(|| Change::new(vec![v1::op::Op::PutCluster(new)]).relying_on(ObjectKey::Cluster)))
     };
     let changed = shared.replica.change(decide).await?;
     let Some(applied) = changed.applied else { return Ok(v1::UpdateClusterResponse::default()) };

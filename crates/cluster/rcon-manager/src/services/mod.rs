@@ -51,6 +51,8 @@ impl ServicesHandler for ServicesApi {
 
     async fn validate(&self, request: Request<v1::ValidateServicesRequest>) -> Result<Response<Self::ValidateStream>, Status> {
         let at = self.gate.admit(&table::VALIDATE_SERVICES, &request).await?;
+        // A deploy builds and copies images between its validation and its first transaction.
+        at.shared.replica.require_migrated().await.map_err(refused)?;
         let state = at.shared.replica.read().await.map_err(refused)?;
         batches::respond(validate::validate(&state, request.into_inner()))
     }
