@@ -48,7 +48,7 @@ pub fn judge(host: &str, answers: &[(IpAddr, Answer)], nodes: &BTreeMap<IpAddr, 
             (Answer::Proxy, _) | (Answer::Silence(_) | Answer::Other(403 | 429), None) => {}
             (_, Some(KnownNode { hostname, is_ingress: false })) => {
                 let message = format!("{host} points to {address} of node {hostname}, which is not an ingress node");
-                let hint = "remove that DNS record, change --ingress-constraint, or upgrade rcond on that node";
+                let hint = "remove that DNS record, or change --ingress-constraint";
                 return Err(CertificateProblem::new(Kind::OtherServer, message, hint));
             }
             (Answer::BadRedirect(why), _) => {
