@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tokio_stream::Stream;
 use tonic::{Response, Status, Streaming};
 
-use crate::{failure_to_status, limits, status::is_unknown_method};
+use crate::{failure_to_status, limits};
 
 /// The response stream of a handler.
 pub type Batches<M> = Pin<Box<dyn Stream<Item = Result<M, Status>> + Send>>;
@@ -51,18 +51,4 @@ pub async fn collect<M: Message + Default>(call: impl Future<Output = Result<Res
         }
     }
     whole.ok_or_else(|| failed(FailureKind::Unavailable, "the server ended a list before its first batch".to_owned()))
-}
-
-/// [`collect`], or the `unary` form of the same call if the server is too old to know the streamed one.
-///
-/// # Errors
-/// Those of the call that answered.
-pub async fn collect_or<M: Message + Default>(
-    streamed: impl Future<Output = Result<Response<Streaming<M>>, Status>>,
-    unary: impl Future<Output = Result<Response<M>, Status>>,
-) -> Result<M, Status> {
-    match collect(streamed).await {
-        Err(status) if is_unknown_method(&status) => unary.await.map(Response::into_inner),
-        result => result,
-    }
 }

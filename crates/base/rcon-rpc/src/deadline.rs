@@ -32,11 +32,11 @@ pub fn of(path: &str) -> Option<Duration> {
         "Containers/Wait" | "Containers/Stop" | "Containers/Restart" => None,
         "Raft/Append" | "Raft/Vote" | "Raft/TransferLeader" | "Raft/ReadIndex" | "Raft/IdentifyMember" => Some(RAFT),
         "Raft/Snapshot" | "Images/Import" | "Images/Load" => Some(BULK),
-        "Files/Write" | "Files/Diff" | "Files/Commit" | "DiskUsage/Measure" => Some(BULK),
+        "Files/Write" | "Files/Commit" => Some(BULK),
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
         "Backups/Store" | "Backups/Read" => Some(CONTAINER),
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
-        "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" | "NodeVolumes/Fingerprint" => Some(BULK),
+        "Volumes/Remove" | "NodeVolumes/Remove" | "NodeVolumes/Fingerprint" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
         "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
         "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),
@@ -57,7 +57,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Images/LogIn" | "Images/ListTags" => Some(MEMBERSHIP),
         "Images/Resolve" | "Images/FindPlatforms" => Some(RESOLVE),
         // They wait for whoever brings content, and remove much at once.
-        "Images/Remove" | "Images/Prune" | "Images/StreamPrune" => Some(CONTAINER),
+        "Images/Remove" | "Images/StreamPrune" => Some(CONTAINER),
         // Many ways, each with its probes.
         "Doctor/Examine" | "Doctor/CheckPaths" | "Doctor/OpenProbe" | "Doctor/ProbeAddresses" => Some(CONTAINER),
         "Doctor/EncryptNetwork" => Some(RESOLVE),
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn every_method_has_a_deadline_but_those_that_people_wait_for() {
         assert_eq!(of("/rcon.v1.Containers/Wait"), None);
-        assert_eq!(of("/rcon.v1.Control/ListNodes"), Some(USUAL));
+        assert_eq!(of("/rcon.v1.Control/StreamNodes"), Some(USUAL));
         assert_eq!(of("/rcon.v1.Raft/Vote"), Some(RAFT));
         assert_eq!(of("/anything/else"), Some(USUAL));
     }
@@ -97,10 +97,10 @@ mod tests {
     fn a_deadline_of_the_caller_is_kept() {
         let mut headers = HeaderMap::new();
         headers.insert(TIMEOUT_HEADER, HeaderValue::from_static("5S"));
-        add("/rcon.v1.Control/ListNodes", &mut headers);
+        add("/rcon.v1.Control/StreamNodes", &mut headers);
         assert_eq!(headers[TIMEOUT_HEADER], "5S");
         let mut headers = HeaderMap::new();
-        add("/rcon.v1.Control/ListNodes", &mut headers);
+        add("/rcon.v1.Control/StreamNodes", &mut headers);
         assert_eq!(headers[TIMEOUT_HEADER], "10000m");
     }
 }

@@ -53,7 +53,7 @@ pub async fn create(manager: Channel) -> Result<(), Failure> {
             return Err(failure);
         }
         // Either the name or the subnet is taken.
-        if control.inspect_network(v1::NetworkReference { network: name() }).await.is_ok() {
+        if collect(control.stream_network(v1::NetworkReference { network: name() })).await.is_ok() {
             return Ok(());
         }
         if attempt == SUBNETS_TRIED {

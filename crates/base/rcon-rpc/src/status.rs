@@ -50,12 +50,6 @@ pub fn status_to_failure(status: Status) -> Failure {
     }
 }
 
-/// Whether the server does not have the method that was called. A handler's own "not supported" carries details, and is not that.
-#[must_use]
-pub fn is_unknown_method(status: &Status) -> bool {
-    status.code() == Code::Unimplemented && status.details().is_empty()
-}
-
 fn too_late() -> Failure {
     Failure::new(FailureKind::DeadlineExceeded, "the server did not answer in time; the outcome of the request is unknown")
         .hint("check before you retry: `rconctl node ls` shows whether the managers are reachable")
