@@ -20,7 +20,11 @@ use tonic::{
     transport::Endpoint,
 };
 
-use crate::{Address, ByteStream, deadline, dial, limits};
+use crate::{
+    Address, ByteStream,
+    client_check::{self, Announcement},
+    deadline, dial, limits,
+};
 
 /// The request metadata that asks a manager to forward a call: a node's host name, its id, or the start of its id.
 pub const NODE_HEADER: &str = "rcon-node";
@@ -37,6 +41,8 @@ pub struct Channel {
     line: Option<(Arc<Line>, u64)>,
     /// The value of [`NODE_HEADER`] for each request.
     node: Option<HeaderValue>,
+    /// Set if the channel leads to the local socket of a daemon.
+    announcement: Option<Announcement>,
 }
 
 /// A way to a node, and the connection that shows our certificate of now.
@@ -114,7 +120,7 @@ pub(crate) fn with_certificate(identity: &Arc<Identity>, dial: impl Fn() -> toni
     let inner = dial();
     let newest = Mutex::new((replaced, inner.clone()));
     let line = Line { identity: Arc::clone(identity), dial: Box::new(dial), newest };
-    Channel { inner, line: Some((Arc::new(line), replaced)), node: None }
+    Channel { inner, line: Some((Arc::new(line), replaced)), node: None, announcement: None }
 }
 
 /// A channel to a manager of the cluster that the token is of. Any other server is refused in the handshake, so the secret is
@@ -132,7 +138,7 @@ pub fn connect_joining(address: &Address, token: &JoinToken) -> Result<Channel, 
 #[must_use]
 pub fn connect_unix(path: &Path) -> Channel {
     let path = path.to_owned();
-    Channel::over(move || dial::unix(path.clone()))
+    Channel::over(move || dial::unix(path.clone())).with_format()
 }
 
 impl Channel {
@@ -148,7 +154,19 @@ impl Channel {
 
     /// A channel that shows no certificate.
     pub(crate) const fn plain(inner: tonic::transport::Channel) -> Self {
-        Self { inner, line: None, node: None }
+        Self { inner, line: None, node: None, announcement: None }
+    }
+
+    /// Makes it a channel to the local socket of a daemon, which must have this program's format.
+    pub(crate) fn with_format(self) -> Self {
+        Self { announcement: Some(Announcement::Format), ..self }
+    }
+
+    /// The same connection, for calls that a daemon of another format serves too. Only for what an upgrade needs: such a daemon may
+    /// ignore fields, so the calls must mean the same to the previous release.
+    #[must_use]
+    pub fn for_any_format(&self) -> Self {
+        Self { announcement: self.announcement.map(|_| Announcement::AnyFormat), ..self.clone() }
     }
 
     /// The same connection, with [`NODE_HEADER`] in each request. `None` if `node` cannot be the value of a header.
@@ -205,7 +223,7 @@ fn boxed_transport(endpoint: &Endpoint, connector: Connector) -> tonic::transpor
 impl Service<Request<Body>> for Channel {
     type Response = Response<Body>;
     type Error = tonic::transport::Error;
-    type Future = <tonic::transport::Channel as Service<Request<Body>>>::Future;
+    type Future = BoxFuture<Self::Response, Self::Error>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         if let Some((line, made)) = &mut self.line
@@ -222,6 +240,9 @@ impl Service<Request<Body>> for Channel {
         if let Some(node) = &self.node {
             request.headers_mut().insert(NODE_HEADER, node.clone());
         }
-        self.inner.call(request)
+        let announcement = self.announcement.or_else(|| Announcement::between_nodes(&path));
+        let has_format = announcement.is_some_and(|announcement| announcement.add_to(&mut request));
+        let responding = self.inner.call(request);
+        Box::pin(async move { responding.await.map(|response| if has_format { client_check::explain(response) } else { response }) })
     }
 }

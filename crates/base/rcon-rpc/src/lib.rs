@@ -11,6 +11,7 @@ mod address_set;
 pub mod batches;
 pub mod caller;
 pub mod channel;
+mod client_check;
 mod custom;
 pub mod deadline;
 mod dial;

@@ -20,7 +20,7 @@ use tower::Layer;
 use crate::{
     ServeError,
     caller::Connection,
-    deadline, failure_to_status,
+    client_check, deadline, failure_to_status,
     incoming::{Accepted, End},
     limits,
 };
@@ -118,7 +118,7 @@ fn server(clients: Clients) -> Server<tower::layer::util::Stack<Deadlines, tower
         .layer(Deadlines)
 }
 
-/// Gives each request that came without a deadline that of its method.
+/// Checks the client's format, and gives each request that came without a deadline that of its method.
 #[derive(Clone, Copy)]
 struct Deadlines;
 
@@ -148,18 +148,22 @@ where
         self.0.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<In>) -> Self::Future {
+    fn call(&mut self, mut request: Request<In>) -> Self::Future {
+        let is_checked = client_check::applies_to(&request);
+        if is_checked && let Err(refusal) = client_check::admit(&mut request) {
+            return Box::pin(async { Ok(failure_to_status(refusal).into_http()) });
+        }
         if matches!(request.extensions().get::<Connection>(), Some(Connection::LocalOverflow)) && waits(request.uri().path()) {
             return Box::pin(async { Ok(too_many_clients().into_http()) });
         }
         let time = if request.headers().contains_key(deadline::TIMEOUT_HEADER) { None } else { deadline::of(request.uri().path()) };
         let handling = self.0.call(request);
-        let Some(time) = time else { return Box::pin(handling) };
         Box::pin(async move {
-            match tokio::time::timeout(time, handling).await {
-                Ok(result) => result,
-                Err(_) => Ok(too_late().into_http()),
-            }
+            let response = match time {
+                Some(time) => tokio::time::timeout(time, handling).await.unwrap_or_else(|_| Ok(too_late().into_http()))?,
+                None => handling.await?,
+            };
+            Ok(if is_checked { client_check::mark(response) } else { response })
         })
     }
 }

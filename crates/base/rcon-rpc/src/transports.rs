@@ -33,6 +33,7 @@ where
         let opening = open();
         async move { opening.await.map_err(ConnectError::Transport) }
     }))
+    .with_format()
 }
 
 /// Like [`crate::connect`], but over the stream that `offered` yields; `address` is dialled only if it yields none. TLS runs inside
