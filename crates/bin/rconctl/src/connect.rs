@@ -1,17 +1,15 @@
 //! The way to the agent: one channel over its unix socket or ssh, opened when first used. Every request has the deadline of its method.
 
-use std::{future::Future, sync::Arc};
+use std::future::Future;
 
 use crate::{
     endpoint::{Endpoint, ssh},
     report::{Report, invalid},
 };
-use rcon_proto::v1;
 use rcon_rpc::{
     Channel,
     channel::NODE_HEADER,
-    status::is_unknown_method,
-    tonic::{Code, Request, Response, Status},
+    tonic::{Request, Response, Status},
     v1::{
         builds_client::BuildsClient, containers_client::ContainersClient, control_client::ControlClient,
         disk_usage_client::DiskUsageClient, doctor_client::DoctorClient, files_client::FilesClient,
@@ -20,8 +18,7 @@ use rcon_rpc::{
         volumes_client::VolumesClient,
     },
 };
-use rcon_types::{Failure, FailureKind, NodeId};
-use tokio::sync::OnceCell;
+use rcon_types::NodeId;
 
 /// The agent of a host.
 #[derive(Clone)]
@@ -29,8 +26,6 @@ pub struct Agent {
     channel: Channel,
     /// Whether calls about containers go to another node.
     is_forwarded: bool,
-    /// Set once the daemon is known to forward calls.
-    can_forward: Arc<OnceCell<()>>,
 }
 
 impl Agent {
@@ -45,25 +40,19 @@ impl Agent {
 
     /// The agent at the other end of `channel`.
     pub fn over(channel: Channel) -> Self {
-        Self { channel, is_forwarded: false, can_forward: Arc::default() }
+        Self { channel, is_forwarded: false }
     }
 
     /// This agent as a manager that forwards calls about containers, their files and their images to `node`.
-    pub async fn on(&self, node: &str) -> Result<Self, Report> {
+    pub fn on(&self, node: &str) -> Result<Self, Report> {
         let channel = self.channel.forwarded_to(node).filter(|_| !node.is_empty());
         let channel = channel.ok_or_else(|| invalid(format!("`{node}` is not the name or id of a node")))?;
-        // A daemon of release 4c19c85 would ignore the node and act on its own containers. It is known by its lack of this service.
-        let probe = async || match self.networks().list(v1::StreamNetworksRequest { filters: vec!["probe".to_owned()] }).await {
-            Err(status) if is_unknown_method(&status) => {
-                let failure = Failure::new(FailureKind::Unimplemented, "this daemon cannot reach the containers of other nodes");
-                Err(failure.hint("upgrade rcond and restart it").into())
-            }
-            // The filter is refused before any work is done.
-            Err(status) if status.code() != Code::InvalidArgument => Err(Report::from(status)),
-            _ => Ok(()),
-        };
-        Box::pin(self.can_forward.get_or_try_init(probe)).await?;
-        Ok(Self { channel, is_forwarded: true, can_forward: self.can_forward.clone() })
+        Ok(Self { channel, is_forwarded: true })
+    }
+
+    /// This agent, also if its daemon has another format. Only for the steps of an upgrade.
+    pub fn for_any_format(&self) -> Self {
+        Self { channel: self.channel.for_any_format(), ..*self }
     }
 
     /// Whether this came from [`Agent::on`].

@@ -17,7 +17,6 @@ mod labels;
 mod listing;
 mod manual;
 mod namesake;
-mod older_daemon;
 mod os;
 mod output;
 mod passthrough;

@@ -39,7 +39,7 @@ impl<A: Args> OnNode<A> {
     /// Runs a verb on the node.
     pub async fn run(self, agent: &Agent, verb: impl AsyncFnOnce(A, &Agent) -> Outcome) -> Outcome {
         match &self.node {
-            Some(node) => Box::pin(verb(self.verb, &agent.on(node).await?)).await,
+            Some(node) => Box::pin(verb(self.verb, &agent.on(node)?)).await,
             None => Box::pin(verb(self.verb, agent)).await,
         }
     }
@@ -86,9 +86,9 @@ pub fn split(reference: &str) -> Option<(&str, &str)> {
 }
 
 /// The agent that has a container, and the container's name there.
-pub async fn locate(agent: &Agent, reference: &str) -> Result<(Agent, String), Report> {
+pub fn locate(agent: &Agent, reference: &str) -> Result<(Agent, String), Report> {
     Ok(match split(reference) {
-        Some((node, name)) => (agent.on(node).await?, name.to_owned()),
+        Some((node, name)) => (agent.on(node)?, name.to_owned()),
         None => (agent.clone(), reference.to_owned()),
     })
 }
@@ -99,7 +99,7 @@ pub async fn with_container<T>(
     reference: &str,
     act: impl AsyncFnOnce(&Agent, String) -> Result<T, Report>,
 ) -> Result<T, Report> {
-    let (located, name) = locate(agent, reference).await?;
+    let (located, name) = locate(agent, reference)?;
     match Box::pin(act(&located, name.clone())).await {
         Err(report) => Err(with_whereabouts(report, &located, &name).await),
         done => done,
@@ -140,7 +140,7 @@ async fn search(agent: &Agent, name: &str) -> Vec<String> {
     let inspect = async |agent: &Agent| answer(agent.containers().inspect(v1::ContainerReference { container: name.to_owned() })).await;
     let Ok(Ok(nodes)) = timeout_at(deadline, nodes(agent)).await else { return Vec::new() };
     let look = async |node: Node| {
-        let container = inspect(&agent.on(&node.id).await.ok()?).await.ok()?;
+        let container = inspect(&agent.on(&node.id).ok()?).await.ok()?;
         (container.name == name || container.id == name).then_some(node.name)
     };
     let answers = stream::iter(nodes.into_iter().filter(|node| !node.is_down)).map(look).buffer_unordered(FAN_OUT);
@@ -180,7 +180,7 @@ pub async fn ask_all<T>(agent: &Agent, ask: impl AsyncFn(&Agent) -> Result<T, Re
         let answer = if node.is_down {
             Err(silent("it is down".to_owned()))
         } else {
-            let answer = timeout(NODE_TIMEOUT, async { ask(&agent.on(&node.id).await?).await }).await;
+            let answer = timeout(NODE_TIMEOUT, async { ask(&agent.on(&node.id)?).await }).await;
             answer.unwrap_or_else(|_| Err(silent(format!("no answer for {} s", NODE_TIMEOUT.as_secs()))))
         };
         (node.name, answer)

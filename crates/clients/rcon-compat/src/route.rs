@@ -37,25 +37,10 @@ pub fn url(view: &v1::RouteView) -> String {
     printable(&format!("{}://{}", if route.tls() == v1::RouteTls::None { "http" } else { "https" }, route.location()))
 }
 
-/// The state of a route; never `Unspecified`. For an older manager it is inferred from the other fields.
-#[must_use]
-pub fn state(view: &v1::RouteView) -> v1::RouteState {
-    if view.state() != v1::RouteState::Unspecified {
-        return view.state();
-    }
-    let lacks_certificate = view.certificate_expires_ms == 0 && view.route.as_ref().is_some_and(|route| route.tls() == v1::RouteTls::Auto);
-    match (view.serving_tasks > 0 && !lacks_certificate, view.problem.is_empty()) {
-        (true, true) => v1::RouteState::Serving,
-        (false, true) => v1::RouteState::Pending,
-        (true, false) => v1::RouteState::Degraded,
-        (false, false) => v1::RouteState::Failing,
-    }
-}
-
-/// [`state`] as users see it.
+/// The state of a route as users see it.
 #[must_use]
 pub fn state_word(view: &v1::RouteView) -> &'static str {
-    match state(view) {
+    match view.state() {
         v1::RouteState::Serving => "serving",
         v1::RouteState::Unspecified | v1::RouteState::Pending => "pending",
         v1::RouteState::Degraded => "degraded",

@@ -105,12 +105,6 @@ impl Service {
         self.spec.labels.get(IMAGE_LABEL).map_or("", String::as_str)
     }
 
-    /// Where the setting is that a message names by its flag; the service's own position if it names none.
-    #[must_use]
-    pub fn position_of(&self, message: &str) -> &Position {
-        self.position_of_field(v1::ServiceField::named_in(message))
-    }
-
     /// Where a field is set; the service's own position if the files do not set it.
     #[must_use]
     pub fn position_of_field(&self, field: v1::ServiceField) -> &Position {

@@ -13,7 +13,6 @@ fn deployed(files: &Files) -> Cluster {
         networks: stack.networks.into_iter().map(|defined| network(defined.spec)).collect(),
         secrets: Vec::new(),
         services: stack.services.into_iter().map(|service| service.spec).collect(),
-        feature_level: rcon_proto::levels::feature_level(),
         encrypts_overlays: false,
     }
 }
@@ -97,12 +96,11 @@ fn objects_of_others_are_not_taken_over_and_external_ones_must_exist() {
 #[test]
 fn what_cannot_be_changed_is_said_before_anything_is() {
     let with_network = |keys: &str| web("").overridden(&format!("networks: {{default: {{{keys}}}}}"));
-    let cluster = Cluster { feature_level: 6, ..deployed(&with_network("ipam: {config: [{subnet: 10.9.0.0/16}]}")) };
+    let cluster = deployed(&with_network("ipam: {config: [{subnet: 10.9.0.0/16}]}"));
     let found = plan(&with_network("internal: true"), &cluster).1;
     assert!(found.errors.is_empty());
     assert_has(&lines(&found.warnings).concat(), &["cannot be changed; it differs in internal"]);
     for (files, part) in [
-        (with_network("driver_opts: {encrypted: true}"), "differs in encrypted"),
         (with_network("name: other, ipam: {config: [{subnet: 10.9.1.0/24}]}"), "overlaps one of network `shop_default`"),
         (web("deploy: {mode: global}"), "rconctl service rm shop_web"),
     ] {
@@ -194,13 +192,9 @@ fn a_route_is_given_up_before_it_is_taken_and_so_is_port_80() {
 }
 
 #[test]
-fn ports_on_the_hosts_network_are_left_out_for_older_managers() {
-    let files = web("network_mode: host, ports: [{target: 9100, published: 9100, mode: host}]");
-    for (feature_level, ports) in [(5, 0), (6, 1)] {
-        let (plan, diagnostics) = plan(&files, &Cluster { feature_level, ..Cluster::default() });
-        assert_eq!(plan.services[0].spec.endpoint.as_ref().unwrap().ports.len(), ports);
-        assert_eq!(lines(&diagnostics.warnings).concat().contains("need feature level 6"), ports == 0);
-    }
+fn ports_on_the_hosts_network_are_kept() {
+    let (plan, _) = plan(&web("network_mode: host, ports: [{target: 9100, published: 9100, mode: host}]"), &Cluster::default());
+    assert_eq!(plan.services[0].spec.endpoint.as_ref().unwrap().ports.len(), 1);
 }
 
 #[test]
@@ -212,13 +206,12 @@ fn a_job_is_said_to_run_again_only_if_its_tasks_change() {
 }
 
 #[test]
-fn a_refusal_is_placed_by_its_field_and_that_of_an_older_manager_by_its_flag() {
+fn a_refusal_is_placed_by_its_field() {
     let stack = web("ports: ['80:80']").stack();
     for (refused_field, key) in [
         (Some(i32::from(v1::ServiceField::Ports)), "services.web.ports: "),
         (Some(i32::from(v1::ServiceField::Unspecified)), "services.web: "),
         (Some(i32::MAX), "services.web: "),
-        (None, "services.web.image: "),
     ] {
         let failure = Some(v1::FailureDetail { message: "--image: refused".to_owned(), ..Default::default() });
         let validated = v1::ValidatedService { failure, refused_field, ..Default::default() };

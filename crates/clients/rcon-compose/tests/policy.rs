@@ -81,7 +81,7 @@ fn an_open_network_is_not_taken_for_one_that_denies() {
     let mut stack = web("").overridden("networks: {default: {driver_opts: {policy: deny}}}").stack();
     assert!(policy::denies_by_default(&stack.networks[0].spec));
     let open = v1::Network { spec: Some(web("").stack().networks.remove(0).spec), ..Default::default() };
-    let cluster = Cluster { networks: vec![open], feature_level: policy::POLICY_LEVEL, ..Cluster::default() };
+    let cluster = Cluster { networks: vec![open], ..Cluster::default() };
     let mut diagnostics = Diagnostics::default();
     Plan::new(&mut stack, &cluster, false, &mut diagnostics);
     assert_has(&lines(&diagnostics.errors).concat(), &["differs in policy"]);

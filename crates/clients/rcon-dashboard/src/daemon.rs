@@ -3,11 +3,10 @@
 use std::{sync::Mutex, time::Duration};
 
 use rcon_health::safeguards::Safeguards;
-use rcon_proto::{alerts::ALERTS_LEVEL, v1};
+use rcon_proto::v1;
 use rcon_rpc::{
     Channel,
     batches::collect,
-    status::is_unknown_method,
     status_to_failure,
     tonic::{Response, Status, Streaming},
     v1::{
@@ -43,7 +42,7 @@ impl Daemon {
         within(limits::ANSWER_TIMEOUT, SystemClient::new(self.channel()).info(v1::InfoRequest {})).await.map(Response::into_inner)
     }
 
-    /// The revision of the cluster's state, confirmed by a quorum. 0 if the manager is too old to report it.
+    /// The revision of the cluster's state, confirmed by a quorum.
     pub async fn revision(&self) -> Result<u64, Failure> {
         let request = v1::GetClusterRequest { stale: false };
         Ok(within(limits::ANSWER_TIMEOUT, ControlClient::new(self.channel()).get_cluster(request)).await?.get_ref().revision)
@@ -75,7 +74,7 @@ impl Daemon {
     /// The denials to and from a service. The nodes do not know one that is on no overlay, and it has none.
     pub async fn denials(&self, service: &str) -> Result<v1::ClusterDenials, Failure> {
         let request = v1::DenialsRequest { subject: service.to_owned(), reset: false };
-        match unless_too_old(collect(DenialsClient::new(self.channel()).list(request)).await) {
+        match collect(DenialsClient::new(self.channel()).list(request)).await.map_err(status_to_failure) {
             Err(failure) if failure.kind == FailureKind::NotFound => Ok(v1::ClusterDenials::default()),
             listed => listed,
         }
@@ -92,30 +91,32 @@ impl Daemon {
     }
 
     pub async fn routes(&self) -> Result<Vec<v1::RouteView>, Failure> {
-        Ok(unless_too_old(collect(ServicesClient::new(self.channel()).list_routes(v1::ListRoutesRequest {})).await)?.routes)
+        Ok(collect(ServicesClient::new(self.channel()).list_routes(v1::ListRoutesRequest {})).await.map_err(status_to_failure)?.routes)
     }
 
     pub async fn certificates(&self) -> Result<Vec<v1::CertificateView>, Failure> {
-        Ok(unless_too_old(collect(CertificatesClient::new(self.channel()).list(v1::ListCertificatesRequest {})).await)?.certificates)
+        Ok(collect(CertificatesClient::new(self.channel()).list(v1::ListCertificatesRequest {}))
+            .await
+            .map_err(status_to_failure)?
+            .certificates)
     }
 
-    /// The status of standbys, backups and alerts, which came with one feature level.
+    /// The status of standbys, backups and alerts.
     pub async fn safeguards(&self) -> Result<Safeguards, Failure> {
         let request = v1::GetClusterRequest { stale: true };
         let cluster = within(limits::ANSWER_TIMEOUT, ControlClient::new(self.channel()).get_cluster(request)).await?.into_inner().cluster;
-        if cluster.as_ref().is_none_or(|cluster| cluster.feature_level < ALERTS_LEVEL) {
-            return Ok(Safeguards::default());
-        }
-        let alerts = unless_too_old(AlertsClient::new(self.channel()).get(v1::GetAlertsRequest {}).await.map(Response::into_inner))?;
-        let listed =
-            unless_too_old(collect(ServicesClient::new(self.channel()).list_volumes(v1::ListRecordedVolumesRequest::default())).await)?;
+        let alerts =
+            AlertsClient::new(self.channel()).get(v1::GetAlertsRequest {}).await.map(Response::into_inner).map_err(status_to_failure)?;
+        let listed = collect(ServicesClient::new(self.channel()).list_volumes(v1::ListRecordedVolumesRequest::default()))
+            .await
+            .map_err(status_to_failure)?;
         let standbys = listed.volumes.into_iter().filter(|volume| !volume.is_standby).filter_map(|volume| volume.replication).collect();
         Ok(Safeguards::new(cluster.as_ref(), standbys, alerts, rcon_clock::now_ms()))
     }
 
     pub async fn stack_history(&self, stack: &str) -> Result<v1::StackHistory, Failure> {
         let request = v1::GetStackHistoryRequest { stack: stack.to_owned() };
-        unless_too_old(ServicesClient::new(self.channel()).get_stack_history(request).await.map(Response::into_inner))
+        ServicesClient::new(self.channel()).get_stack_history(request).await.map(Response::into_inner).map_err(status_to_failure)
     }
 
     pub async fn endpoints(&self, network: String) -> Result<Vec<v1::Endpoint>, Failure> {
@@ -163,7 +164,7 @@ impl Daemon {
     /// The pairs of nodes that share a network or the routing mesh, and have no path.
     pub async fn missing_paths(&self) -> Result<Vec<v1::MissingPath>, Failure> {
         let request = v1::CheckPathsRequest { wait: true, ..Default::default() };
-        Ok(unless_too_old(DoctorClient::new(self.channel()).check_paths(request).await.map(Response::into_inner))?.missing)
+        Ok(DoctorClient::new(self.channel()).check_paths(request).await.map(Response::into_inner).map_err(status_to_failure)?.missing)
     }
 
     fn channel(&self) -> Channel {
@@ -173,11 +174,6 @@ impl Daemon {
     fn channel_to(&self, node: &str) -> Result<Channel, Failure> {
         self.channel().forwarded_to(node).ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "malformed node id"))
     }
-}
-
-/// A daemon that predates a list has nothing in it.
-fn unless_too_old<T: Default>(listed: Result<T, Status>) -> Result<T, Failure> {
-    listed.or_else(|status| if is_unknown_method(&status) { Ok(T::default()) } else { Err(status_to_failure(status)) })
 }
 
 async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Failure> {

@@ -24,9 +24,6 @@ use values::Values;
 /// The drivers that forward.
 pub const FORWARDING_DRIVERS: [&str; 3] = ["syslog", "gelf", "fluentd"];
 
-/// The feature level at which services can have these drivers, and `LogSettings.options`.
-pub const LOG_OPTIONS_LEVEL: u32 = 6;
-
 /// The options of every driver that select labels and variables by a regular expression.
 pub const SELECTORS: [&str; 2] = ["labels-regex", "env-regex"];
 

@@ -1,6 +1,6 @@
 //! Reads failures that arrive as text only. No other module may recognise a failure by its words.
 //!
-//! They come from older peers, and from two formats that are fixed: the rejections in the replicated state, and the OCI runtime's log.
+//! They come from two formats that are fixed: the rejections in the replicated state, and the OCI runtime's log.
 //! The Docker API also replaces the first words of one message, and decides nothing by them.
 
 use super::Reason;
@@ -25,34 +25,6 @@ pub fn runtime_reason(error: &str) -> Option<Reason> {
     error.to_lowercase().contains("format error").then_some(Reason::ExecFormat)
 }
 
-/// The reasons in an older manager's status of a pending task.
-#[must_use]
-pub fn pending_reasons(error: &str) -> Vec<Reason> {
-    let known = [
-        ("no suitable node", Reason::NoSuitableNode),
-        ("constraints", Reason::Constraints),
-        ("insufficient resources", Reason::InsufficientResources),
-        ("port already in use", Reason::PortAllocated),
-        ("max replicas", Reason::MaxReplicasPerNode),
-        ("missing plugin", Reason::UnknownDriver),
-        ("waiting for service", Reason::Dependency),
-        ("not available", Reason::NodeUnavailable),
-    ];
-    known.into_iter().filter(|(words, _)| error.contains(words)).map(|(_, reason)| reason).collect()
-}
-
-/// Such a status as its summary and its remedy, which may be empty.
-#[must_use]
-pub fn split_remedy(error: &str) -> (&str, &str) {
-    error.find("); ").map_or((error, ""), |at| (&error[..=at], &error[at + 3..]))
-}
-
-/// The registry's error in an older daemon's warning about an image.
-#[must_use]
-pub fn registry_error(warning: &str) -> &str {
-    warning.rsplit_once("; ").map_or(warning, |(error, _)| error)
-}
-
 /// The registry's own words in the cause of a missing image.
 #[must_use]
 pub fn missing_image_detail(cause: &str) -> &str {
@@ -63,11 +35,6 @@ pub fn missing_image_detail(cause: &str) -> &str {
 #[must_use]
 pub fn split_flag(message: &str) -> (Option<&str>, &str) {
     message.split_once(": ").filter(|(flag, _)| flag.starts_with("--")).map_or((None, message), |(flag, rest)| (Some(flag), rest))
-}
-
-/// The words that may be the refused flag, in an older manager's refusal of a service. A taken port was refused without its flag.
-pub fn flag_candidates(message: &str) -> impl Iterator<Item = &str> {
-    subject(message).split([' ', ':']).map(|word| if word == "port" { "--publish" } else { word })
 }
 
 /// A message up to its first quoted value, which is the user's text.

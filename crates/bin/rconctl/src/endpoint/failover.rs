@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::ssh::{self, Call};
 
-/// Makes `dial-stdio` refuse unless its daemon is a working manager of the cluster with this id. Older releases ignore it.
+/// Makes `dial-stdio` refuse unless its daemon is a working manager of the cluster with this id.
 pub const CLUSTER_VARIABLE: &str = "RCON_DIAL_CLUSTER";
 /// How long a login has before the next manager is tried beside it.
 pub const HEAD_START: Duration = Duration::from_secs(3);

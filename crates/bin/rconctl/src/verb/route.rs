@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use rcon_compat::route::{row, select};
 use rcon_proto::v1;
-use rcon_rpc::{batches::collect, status::is_unknown_method, tonic::Status};
+use rcon_rpc::batches::collect;
 use serde_json::Value;
 
 use crate::{
@@ -40,8 +40,7 @@ impl Route {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         let Self::Ls(args) = self;
-        let listed = Box::pin(collect(agent.services().list_routes(v1::ListRoutesRequest {}))).await.map_err(explain)?;
-        let views = select(listed.routes, &args.filter)?;
+        let views = select(views(agent).await?, &args.filter)?;
         let mut columns = vec![
             Column("HOST", "Host"),
             Column("PATH", "Path"),
@@ -62,20 +61,9 @@ impl Route {
     }
 }
 
-/// All routes; none if the daemon predates them.
+/// All routes.
 pub async fn views(agent: &Agent) -> Result<Vec<v1::RouteView>, Report> {
-    match Box::pin(collect(agent.services().list_routes(v1::ListRoutesRequest {}))).await {
-        Err(status) if is_unknown_method(&status) => Ok(Vec::new()),
-        listed => Ok(listed?.routes),
-    }
-}
-
-/// Fails if the daemon predates routes, and would therefore ignore them and their settings.
-pub async fn require_support(agent: &Agent) -> Result<(), Report> {
-    match Box::pin(agent.services().list_routes(v1::ListRoutesRequest {})).await {
-        Err(status) if is_unknown_method(&status) => Err(explain(status)),
-        _ => Ok(()),
-    }
+    Ok(Box::pin(collect(agent.services().list_routes(v1::ListRoutesRequest {}))).await?.routes)
 }
 
 /// A redirect has no port. Tables leave that cell empty; for scripts the field stays a number.
@@ -96,10 +84,6 @@ fn remedies(views: &[v1::RouteView]) -> Vec<String> {
     }
     let line = |(hint, routes): (&str, Vec<String>)| format!("{}: {hint}", rcon_types::list::abridged(&routes, NAMED));
     routes.into_iter().map(line).collect()
-}
-
-fn explain(status: Status) -> Report {
-    crate::older_daemon::explain(status, "routes")
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A node as it is printed.
 
-use rcon_proto::{convert, services::SERVICES_LEVEL, v1};
+use rcon_proto::{convert, v1};
 use rcon_types::{ByteSize, id::NodeKind};
 use serde_json::{Value, json};
 
@@ -66,7 +66,6 @@ pub fn object(view: &v1::NodeView) -> Value {
             "Platform": {"Architecture": description.architecture, "OS": "linux"},
             "Resources": resources(&description),
             "Engine": {"EngineVersion": description.engine_version, "Labels": description.engine_labels, "Plugins": plugins},
-            "SupportsTasks": description.feature_level >= SERVICES_LEVEL,
             "Architecture": description.architecture,
             "Kernel": description.kernel,
             "EngineVersion": description.engine_version,
@@ -162,9 +161,6 @@ pub fn pretty(view: &v1::NodeView) -> String {
 
 /// What the scheduler knows of a node.
 fn scheduling_lines(description: &v1::NodeDescription) -> Vec<String> {
-    if description.feature_level < SERVICES_LEVEL {
-        return vec!["Tasks:\t\t\tNot supported: upgrade rcond on this node".to_owned()];
-    }
     let mut lines = Vec::new();
     if !description.engine_labels.is_empty() {
         lines.push("Engine Labels:".to_owned());
@@ -212,8 +208,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_shows_its_resources_or_that_it_is_too_old_for_tasks() {
-        let view = |feature_level| {
+    fn a_node_shows_its_resources() {
+        let view = {
             let resources = v1::Resources {
                 nano_cpus: 2_000_000_000,
                 memory_bytes: 1 << 30,
@@ -221,13 +217,10 @@ mod tests {
                 ..Default::default()
             };
             let engine_labels = [("rack".to_owned(), "7".to_owned())].into();
-            let description = v1::NodeDescription { feature_level, resources: Some(resources), engine_labels, ..Default::default() };
+            let description = v1::NodeDescription { resources: Some(resources), engine_labels, ..Default::default() };
             v1::NodeView { node: Some(v1::Node { description: Some(description), ..Default::default() }), ..Default::default() }
         };
-        let (new, old) = (view(SERVICES_LEVEL), view(SERVICES_LEVEL - 1));
-        assert!(pretty(&new).ends_with(" - rack=7\nResources:\n CPUs:\t\t\t2\n Memory:\t\t1GiB\n gpu:\t\t\t4"), "{}", pretty(&new));
-        assert_eq!(object(&new)["Description"]["Resources"]["NanoCPUs"], 2_000_000_000);
-        assert!(pretty(&old).ends_with("upgrade rcond on this node"));
-        assert_eq!(object(&old)["Description"]["SupportsTasks"], false);
+        assert!(pretty(&view).ends_with(" - rack=7\nResources:\n CPUs:\t\t\t2\n Memory:\t\t1GiB\n gpu:\t\t\t4"), "{}", pretty(&view));
+        assert_eq!(object(&view)["Description"]["Resources"]["NanoCPUs"], 2_000_000_000);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use rcon_proto::{convert, encryption::ENCRYPTION_LEVEL, policy::denies_by_default, v1};
+use rcon_proto::{convert, policy::denies_by_default, v1};
 
 use super::{Cluster, Encryption};
 use crate::{Diagnostics, Network, Position, Problem, STACK_LABEL, Stack};
@@ -40,7 +40,7 @@ pub fn missing_networks(stack: &Stack, cluster: &Cluster, diagnostics: &mut Diag
             }
             (Some((current, _)), false) => {
                 diagnostics.errors.extend(foreign(stack, "network", name, &current.labels, position));
-                compare_network(network, current, cluster.feature_level, diagnostics);
+                compare_network(network, current, diagnostics);
             }
             (None, false) => {
                 for net in prefixes(&spec.subnets) {
@@ -78,12 +78,11 @@ fn foreign(stack: &Stack, noun: &str, name: &str, labels: &BTreeMap<String, Stri
     (labels.get(STACK_LABEL) != Some(&stack.name)).then(|| position.problem(message, "to use it, set `external: true`; or rename this one"))
 }
 
-/// Traffic must not stay in clear while the file says that it is encrypted, nor open while it says `policy: deny`: those are errors.
-fn compare_network(network: &Network, current: &v1::NetworkSpec, feature_level: u32, diagnostics: &mut Diagnostics) {
+/// A network must not stay open while the file says `policy: deny`: that is an error. A plain one is encrypted in place.
+fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &mut Diagnostics) {
     let wanted = &network.spec;
-    let will_be_encrypted = current.encrypted || (wanted.encrypted && feature_level >= ENCRYPTION_LEVEL);
     let differences = [
-        ("encrypted", wanted.chooses_encryption() && wanted.encrypted != will_be_encrypted),
+        ("encrypted", wanted.chooses_encryption() && !wanted.encrypted && current.encrypted),
         ("policy", denies_by_default(wanted) != denies_by_default(current)),
         ("internal", wanted.internal != current.internal),
         ("attachable", wanted.attachable != current.attachable),
@@ -96,7 +95,7 @@ fn compare_network(network: &Network, current: &v1::NetworkSpec, feature_level: 
     let differing: Vec<&str> = differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect();
     if !differing.is_empty() {
         let message = format!("network `{}` exists and cannot be changed; it differs in {}", wanted.name, differing.join(", "));
-        let is_weaker = (wanted.encrypted && !will_be_encrypted) || (denies_by_default(wanted) && !denies_by_default(current));
+        let is_weaker = denies_by_default(wanted) && !denies_by_default(current);
         let problems = if is_weaker { &mut diagnostics.errors } else { &mut diagnostics.warnings };
         problems.insert(network.position.problem(message, "rename the network, or remove the stack and deploy it again"));
     }

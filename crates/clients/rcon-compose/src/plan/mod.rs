@@ -21,8 +21,6 @@ pub struct Cluster {
     pub secrets: Vec<v1::Secret>,
     /// The specifications of the services that have the stack's label.
     pub services: Vec<v1::ServiceSpec>,
-    /// The cluster's feature level.
-    pub feature_level: u32,
     /// Whether it encrypts overlays by default.
     pub encrypts_overlays: bool,
 }
@@ -93,7 +91,6 @@ impl Plan {
         for service in &mut stack.services {
             let current = cluster.service(&service.spec.name).and_then(|spec| spec.task.as_ref());
             service.spec.task.get_or_insert_default().force_update = current.map_or(0, |task| task.force_update);
-            ports::drop_unsupported(service, cluster, diagnostics);
         }
         // A dependency comes first, or its old tasks would satisfy the condition. Updates come first, since they may free ports.
         stack.services.sort_by_cached_key(|service| (service.level, cluster.service(&service.spec.name).is_none()));
@@ -150,12 +147,7 @@ impl Plan {
             (_, Some(detail)) => {
                 let mut failure = Failure::new(FailureKind::InvalidArgument, &detail.message);
                 (failure.causes, failure.hint) = (detail.causes.clone(), detail.hint.clone());
-                let position = match step.validated.refused_field {
-                    Some(_) => service.position_of_field(step.validated.refused_field()),
-                    // An older manager names only the flag, in its message.
-                    None => service.position_of(&failure.message),
-                };
-                position.refusal(&failure)
+                service.position_of_field(step.validated.refused_field()).refusal(&failure)
             }
             (_, None) => {
                 diagnostics.warnings.extend(step.validated.warnings.iter().map(|warning| service.position.problem(warning, "")));

@@ -1,26 +1,14 @@
-//! Fits the published ports of a stack to the cluster, and orders a deploy so that a port or route can pass between services.
+//! Orders a deploy so that a port or route can pass between services.
 
 use std::collections::BTreeSet;
 
 use rcon_proto::{
     routes::ingress_port,
-    services::HOST_NETWORK_PORTS_LEVEL,
     v1::{self, PublishMode},
 };
 
 use super::Cluster;
-use crate::{Diagnostics, Service};
-
-/// Leaves out the ports of a service on the host's network where older managers would refuse them. They redirect nothing.
-pub(super) fn drop_unsupported(service: &mut Service, cluster: &Cluster, diagnostics: &mut Diagnostics) {
-    let mut networks = service.spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.networks);
-    let is_on_host = networks.any(|attachment| attachment.network == "host");
-    if cluster.feature_level < HOST_NETWORK_PORTS_LEVEL && is_on_host && !ports(&service.spec).is_empty() {
-        service.spec.endpoint.get_or_insert_default().ports.clear();
-        let message = format!("ignored: ports on the network `host` need feature level {HOST_NETWORK_PORTS_LEVEL}");
-        diagnostics.warnings.insert(service.position_of_field(v1::ServiceField::Ports).problem(message, "upgrade rcond on all managers"));
-    }
-}
+use crate::Service;
 
 /// What a service has that keeps another one from being stored.
 enum Claim {

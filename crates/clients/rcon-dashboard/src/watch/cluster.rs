@@ -91,7 +91,7 @@ impl Poller<'_> {
         let views = self.daemon.nodes().await?;
         let nodes = views.iter().map(Node::from).collect();
         let mut after = Cluster { status: Status::Manager, host, error: None, revision, nodes, ..before.clone() };
-        if revision != before.revision || revision == 0 || !before.has_quorum() || before.tasks.iter().any(Task::is_starting) {
+        if revision != before.revision || !before.has_quorum() || before.tasks.iter().any(Task::is_starting) {
             let (services, tasks, networks) = tokio::try_join!(self.daemon.services(), self.daemon.tasks(), self.daemon.networks())?;
             after.services = services.iter().map(|service| Service::new(service, &views)).collect();
             after.tasks = tasks.iter().map(Task::from).collect();

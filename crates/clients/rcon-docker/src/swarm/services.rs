@@ -11,7 +11,6 @@ use rcon_compat::{
     text::id_text,
 };
 use rcon_proto::{
-    levels::feature_level,
     services::registry_host,
     v1::{self, read_cluster_request::Query as Read},
 };
@@ -132,7 +131,6 @@ pub async fn update(
         service: id,
         spec_version: based_on,
         login: login(&headers, &spec),
-        client_feature_level: feature_level(),
         spec: Some(spec),
         ..Default::default()
     };

@@ -3,10 +3,7 @@
 use std::{collections::VecDeque, io, mem::take};
 
 use rcon_proto::v1::{self, build_request::Part, build_update::Update};
-use rcon_rpc::{
-    status::is_unknown_method,
-    tonic::{Status, Streaming},
-};
+use rcon_rpc::tonic::Streaming;
 use rcon_types::{Failure, FailureKind};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -46,7 +43,7 @@ pub async fn build(agent: &Agent, mut head: v1::BuildHead, mut inputs: Inputs, i
     let ((requests, stream), (requested, for_upload)) = (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
     // A new channel has room.
     let _ = requests.try_send(v1::BuildRequest { part: Some(Part::Head(head)) });
-    let mut updates = Box::pin(agent.builds().build_session(ReceiverStream::new(stream))).await.map_err(explain)?.into_inner();
+    let mut updates = Box::pin(agent.builds().build_session(ReceiverStream::new(stream))).await?.into_inner();
     let upload = Upload { requests: requests.clone(), updates: for_upload, uses_fingerprints };
     let (output, mut tail) = (Output::start(), VecDeque::<u8>::new());
     let follow = async {
@@ -77,14 +74,6 @@ pub async fn build(agent: &Agent, mut head: v1::BuildHead, mut inputs: Inputs, i
     // A log that cannot be written does not undo the build.
     let _ = output.finish().await;
     outcome.map(|((), done)| Built { done, _response: updates })
-}
-
-/// The failure of a call to `Builds`.
-pub fn explain(status: Status) -> Report {
-    if !is_unknown_method(&status) {
-        return status.into();
-    }
-    Failure::new(FailureKind::Unimplemented, "this daemon is too old to build images").hint("upgrade rcond and restart it").into()
 }
 
 async fn show(output: &Output, text: rcon_proto::Bytes) {

@@ -5,7 +5,6 @@ use rcon_compat::prune;
 use rcon_proto::v1;
 use rcon_types::{ByteSize, Failure, FailureKind};
 
-use super::client::explain;
 use crate::{
     clock,
     confirm::confirm,
@@ -41,7 +40,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return Ok(ExitCode::FAILURE);
     }
     let request = v1::PruneBuildCacheRequest { keep_bytes: args.keep_storage.map_or(0, |size| size.0), until_ms };
-    let mut batches = agent.builds().prune_cache(request).await.map_err(explain)?.into_inner();
+    let mut batches = agent.builds().prune_cache(request).await?.into_inner();
     let mut reclaimed_bytes = 0;
     while let Some(batch) = batches.message().await? {
         if batch.is_in_use {

@@ -13,7 +13,7 @@ use rcon_proto::{
 };
 use rcon_types::text::{decode_lossy, read_bytes};
 
-use super::{client, explain};
+use super::client;
 use crate::{
     connect::Agent,
     output::{line, warnings},
@@ -51,7 +51,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         None => chain_pem.clone(),
     };
     let request = v1::CreateCertificateRequest { name: args.name.clone(), chain_pem, key_pem, replace: args.replace };
-    warnings(&Box::pin(client(agent).create(request)).await.map_err(explain)?.into_inner().warnings);
+    warnings(&Box::pin(client(agent).create(request)).await?.into_inner().warnings);
     line(args.name)
 }
 

@@ -8,7 +8,7 @@ mod rm;
 
 use clap::Subcommand;
 use rcon_proto::v1;
-use rcon_rpc::{Channel, batches::collect, tonic::Status, v1::certificates_client::CertificatesClient};
+use rcon_rpc::{Channel, batches::collect, v1::certificates_client::CertificatesClient};
 
 use crate::{
     connect::Agent,
@@ -48,17 +48,13 @@ impl Certificate {
 
 /// All certificates, by name.
 async fn list(agent: &Agent) -> Result<Vec<v1::CertificateView>, Report> {
-    Ok(Box::pin(collect(client(agent).list(v1::ListCertificatesRequest {}))).await.map_err(explain)?.certificates)
+    Ok(Box::pin(collect(client(agent).list(v1::ListCertificatesRequest {}))).await?.certificates)
 }
 
 async fn view(agent: &Agent, name: String) -> Result<v1::CertificateView, Report> {
-    Ok(Box::pin(client(agent).inspect(v1::CertificateName { name })).await.map_err(explain)?.into_inner())
+    Ok(Box::pin(client(agent).inspect(v1::CertificateName { name })).await?.into_inner())
 }
 
 fn client(agent: &Agent) -> CertificatesClient<Channel> {
     CertificatesClient::new(agent.channel())
-}
-
-fn explain(status: Status) -> Report {
-    crate::older_daemon::explain(status, "certificates")
 }

@@ -7,7 +7,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 
-use super::{client, explain};
+use super::client;
 use crate::{
     connect::Agent,
     report::{Outcome, Report},
@@ -38,7 +38,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn renew(agent: &Agent, name: String, detach: bool) -> Result<(), Report> {
-    let before = Box::pin(client(agent).renew(v1::CertificateName { name: name.clone() })).await.map_err(explain)?.into_inner();
+    let before = Box::pin(client(agent).renew(v1::CertificateName { name: name.clone() })).await?.into_inner();
     if detach {
         return Ok(());
     }

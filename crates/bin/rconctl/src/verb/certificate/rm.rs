@@ -3,9 +3,9 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
-use super::{client, explain};
+use super::client;
 use crate::{
-    connect::Agent,
+    connect::{Agent, answer},
     report::Outcome,
     verb::each::{MANY, each},
 };
@@ -22,8 +22,5 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    each(args.certificates, MANY, async |name| {
-        Box::pin(client(agent).remove(v1::CertificateName { name })).await.map(drop).map_err(explain)
-    })
-    .await
+    each(args.certificates, MANY, async |name| Box::pin(answer(client(agent).remove(v1::CertificateName { name }))).await.map(drop)).await
 }

@@ -36,18 +36,6 @@ pub struct PullFlags {
 impl PullFlags {
     /// Makes a container, with its image pulled as the flags say.
     pub async fn create(&self, agent: &Agent, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Report> {
-        let has_policy = asked.policy.is_some();
-        let created = Box::pin(self.pull_and_create(agent, asked)).await?;
-        if has_policy {
-            crate::verb::policy::support::require_in_container(agent, &created.id).await?;
-        }
-        Ok(created)
-    }
-
-    async fn pull_and_create(&self, agent: &Agent, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Report> {
-        if asked.security.as_ref().is_some_and(|security| !security.device_requests.is_empty()) {
-            crate::older_daemon::require_cdi(agent).await?;
-        }
         let to = if self.quiet { To::Nobody } else { To::Stderr };
         let mut containers = agent.containers();
         let wanted = Wanted { image: &asked.image, platform: &asked.platform, cluster_first: true };

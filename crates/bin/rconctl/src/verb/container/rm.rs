@@ -38,7 +38,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         answer(agent.containers().remove(v1::RemoveContainerRequest { container, force: args.force, volumes: args.volumes })).await
     };
     each_said(args.containers, MANY, async |reference: String| {
-        let (agent, name) = locate(agent, &reference).await?;
+        let (agent, name) = locate(agent, &reference)?;
         match remove(&agent, name.clone()).await {
             // Scripts clean up with `rm -f` all the time; the other nodes are not searched for that.
             Err(report) if !args.force => Err(with_whereabouts(report, &agent, &name).await),

@@ -50,7 +50,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn attached(args: Args, agent: &Agent) -> Outcome {
-    let (agent, container) = locate(agent, only_one(&args.containers)?).await?;
+    let (agent, container) = locate(agent, only_one(&args.containers)?)?;
     let mut containers = agent.containers();
     let found = answer(containers.inspect(v1::ContainerReference { container })).await?;
     let container = v1::ContainerReference { container: found.id.clone() };

@@ -85,7 +85,7 @@ async fn sample(
     let of_node = async |(node, containers): (&Option<&str>, &Vec<String>)| {
         let request = v1::StatsRequest { containers: containers.clone(), all, skip_missing };
         let Some(node) = node else { return Ok(listing::stats(agent, request).await?.containers) };
-        let mut usage = listing::stats(&agent.on(node).await?, request).await?.containers;
+        let mut usage = listing::stats(&agent.on(node)?, request).await?.containers;
         usage.iter_mut().for_each(|usage| usage.name = format!("{node}/{}", usage.name));
         Ok::<_, Report>(usage)
     };

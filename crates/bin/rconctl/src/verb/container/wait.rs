@@ -23,7 +23,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let wait = |reference: String| {
         let agent = agent.clone();
         rcon_spawn::task(async move {
-            let (agent, container) = locate(&agent, &reference).await?;
+            let (agent, container) = locate(&agent, &reference)?;
             answer(agent.containers().wait(v1::ContainerReference { container })).await
         })
     };

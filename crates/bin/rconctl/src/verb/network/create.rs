@@ -8,8 +8,7 @@ use rcon_proto::{convert, v1};
 use rcon_types::id::NetworkKind;
 
 use crate::{
-    connect::Agent,
-    older_daemon,
+    connect::{Agent, answer},
     output::{line, warnings},
     reference::{parse_ip, parse_pairs, parse_prefix},
     report::{Outcome, Report, invalid},
@@ -136,12 +135,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         ipam_options: parse_pairs(&args.ipam_opt),
         ..Default::default()
     };
-    let created = agent
-        .networks()
-        .create(v1::CreateNetworkRequest { spec: Some(spec.clone()), ..Default::default() })
-        .await
-        .map(|reply| reply.into_inner());
-    let created = older_daemon::or(created, older_daemon::create_network(agent, spec)).await?;
+    let created = answer(agent.networks().create(v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() })).await?;
     warnings(&created.warnings);
     line(created.network.map(|network| id_text::<NetworkKind>(&network.id)).unwrap_or_default())
 }

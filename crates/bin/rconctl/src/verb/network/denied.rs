@@ -21,7 +21,7 @@ use rcon_types::{Failure, FailureKind};
 use crate::{
     clock,
     connect::Agent,
-    listing, older_daemon,
+    listing,
     output::{Column, ListFormat, list, print, rows_text, warnings},
     report::{Outcome, Report},
     verb::service::client,
@@ -61,9 +61,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     rows_text(&format, &COLUMNS, &[])?;
     let services = if args.suggest { Some(Box::pin(services(agent)).await?) } else { None };
     let request = v1::DenialsRequest { subject: args.subject.unwrap_or_default(), reset: args.reset };
-    let listed = collect(DenialsClient::new(agent.channel()).list(request)).await;
-    let too_old = Failure::new(FailureKind::Unimplemented, "the running daemon is too old for network policy");
-    let listed = older_daemon::or(listed, async { Err(too_old.hint("upgrade rcond on this host and restart it").into()) }).await?;
+    let listed = collect(DenialsClient::new(agent.channel()).list(request)).await?;
     let flows = denial::merge(&listed.denials);
     let printed = match services {
         Some(services) => print(&suggestions(&flows, &services, listed.since_ms))?,

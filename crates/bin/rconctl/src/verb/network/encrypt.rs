@@ -4,7 +4,11 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 use rcon_types::FailureKind;
 
-use crate::{connect::Agent, older_daemon::explain, output::line, report::Outcome};
+use crate::{
+    connect::{Agent, answer},
+    output::line,
+    report::Outcome,
+};
 
 /// Example: rconctl network encrypt backend
 ///
@@ -21,11 +25,11 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let request = v1::EncryptNetworkRequest { network: args.network.clone(), keep_plain: args.keep_plain };
-    let progress = agent.doctor().encrypt_network(request).await.map_err(|status| explain(status, "encrypting an existing network"));
+    let progress = answer(agent.doctor().encrypt_network(request)).await;
     let progress = progress.map_err(|report| match report.kind() {
         FailureKind::NotFound => report.with_hint("only overlays can be encrypted; `rconctl network ls` shows the drivers".to_owned()),
         _ => report,
     })?;
-    progress.get_ref().require_confirmed()?;
+    progress.require_confirmed()?;
     line(args.network)
 }

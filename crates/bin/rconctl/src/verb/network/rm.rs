@@ -4,9 +4,8 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
 use crate::{
-    connect::Agent,
-    older_daemon,
-    report::{Outcome, Report},
+    connect::{Agent, answer},
+    report::Outcome,
     verb::each::{each_said, unless_missing},
 };
 
@@ -24,14 +23,9 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     each_said(args.networks, 1, async |network: String| {
-        let removed = remove(agent, &network).await.map(|()| network);
+        let request = v1::NetworkReference { network: network.clone() };
+        let removed = answer(agent.networks().remove(request)).await.map(|_| network);
         unless_missing(removed, args.force)
     })
     .await
-}
-
-async fn remove(agent: &Agent, network: &str) -> Result<(), Report> {
-    let request = v1::NetworkReference { network: network.to_owned() };
-    let removed = agent.networks().remove(request).await.map(drop);
-    older_daemon::or(removed, older_daemon::remove_network(agent, network)).await
 }

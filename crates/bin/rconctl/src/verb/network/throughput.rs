@@ -8,7 +8,6 @@ use rcon_rpc::{
     Channel,
     batches::collect,
     probe_network::{self, ProbeTarget},
-    status::is_unknown_method,
     tonic::Status,
     v1::{monitoring_client::MonitoringClient, throughput_client::ThroughputClient},
 };
@@ -72,16 +71,10 @@ async fn measure_both<'a>(agent: &Agent, nodes: [&'a str; 2], [first, second]: [
 }
 
 async fn attach<'a>(agent: &Agent, node: &'a str, id: Bytes) -> Result<End<'a>, Report> {
-    let channel = agent.on(node).await?.channel();
+    let channel = agent.on(node)?.channel();
     let mut client = ThroughputClient::new(channel.clone());
-    match ProbeTarget::open(Target::Network(probe_network::name()), async |requests| client.open(requests).await).await {
-        Ok(probe) => Ok(End { node, id, channel, probe }),
-        Err(status) if is_unknown_method(&status) => {
-            let message = format!("this manager or node `{node}` runs a release that cannot measure throughput");
-            Err(Failure::new(FailureKind::Unimplemented, message).hint("upgrade rcond there").into())
-        }
-        Err(status) => Err(status.into()),
-    }
+    let probe = ProbeTarget::open(Target::Network(probe_network::name()), async |requests| client.open(requests).await).await?;
+    Ok(End { node, id, channel, probe })
 }
 
 async fn measure<'a>(from: &End<'a>, to: &End<'a>) -> Result<Measurement<'a>, Report> {

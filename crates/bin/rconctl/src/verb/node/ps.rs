@@ -9,7 +9,7 @@ use rcon_compat::{
     text::{id_text, ip_text, shorten},
 };
 use rcon_proto::{Bytes, v1};
-use rcon_types::{FailureKind, id::NodeKind};
+use rcon_types::id::NodeKind;
 use serde_json::{Value, json};
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     verb::service::{client, ps::indent_history},
 };
 
-/// The first five are those of release 4c19c85; the table has the others only if there is a task.
+/// The table has more than the first five only if there is a task.
 const COLUMNS: [Column; 10] = [
     Column("ID", "ID"),
     Column("NAME", "Name"),
@@ -106,11 +106,7 @@ async fn tasks(agent: &Agent, nodes: &[v1::Node], filters: Vec<String>) -> Resul
     let (labels, filters): (Vec<_>, Vec<_>) = filters.into_iter().partition(|filter| filter.starts_with("label="));
     TaskFilter::parse(&filters)?;
     let nodes = nodes.iter().map(|node| id_text::<NodeKind>(&node.id)).collect();
-    let mut tasks = match client::tasks(agent, v1::ListTasksRequest { nodes, filters, ..Default::default() }).await {
-        // A daemon or cluster that is too old for services has no tasks.
-        Err(report) if matches!(report.kind(), FailureKind::Unimplemented | FailureKind::FailedPrecondition) => return Ok(Vec::new()),
-        listed => listed?,
-    };
+    let mut tasks = client::tasks(agent, v1::ListTasksRequest { nodes, filters, ..Default::default() }).await?;
     if !labels.is_empty() {
         let services = client::list(agent, labels).await?;
         tasks.retain(|task| services.iter().any(|service| client::name(service) == task.service_name));

@@ -46,9 +46,6 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.wait && args.availability != Some(Availability::Drain) {
         return Err(invalid("--wait waits for a drain to finish, and needs --availability drain"));
     }
-    if args.relay.is_some() {
-        crate::older_daemon::require_relays(agent).await?;
-    }
     let name = args.node.clone();
     if !args.label_rm.is_empty() {
         let node = answer(agent.control().inspect_node(v1::NodeReference { node: name.clone() })).await?.node.unwrap_or_default();

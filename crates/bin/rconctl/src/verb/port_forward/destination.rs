@@ -6,8 +6,7 @@ use rcon_compat::text::printable;
 use rcon_proto::v1::{self, ForwardFrame, forward_frame::Kind};
 use rcon_rpc::{
     forward::{CONNECTION_HEADER, QUEUE},
-    status::is_unknown_method,
-    tonic::{Request, Status, Streaming},
+    tonic::{Request, Streaming},
     v1::port_forward_client::PortForwardClient,
 };
 use rcon_types::{Failure, FailureKind};
@@ -139,16 +138,16 @@ impl Destination {
 }
 
 impl Container {
-    async fn client(&self, agent: &Agent) -> Result<PortForwardClient<rcon_rpc::Channel>, Report> {
+    fn client(&self, agent: &Agent) -> Result<PortForwardClient<rcon_rpc::Channel>, Report> {
         Ok(PortForwardClient::new(match &self.node {
-            Some(node) => agent.on(node).await?.channel(),
+            Some(node) => agent.on(node)?.channel(),
             None => agent.channel(),
         }))
     }
 
     async fn check(&self, agent: &Agent) -> Result<(), Report> {
         let request = v1::CheckForwardRequest { container: self.name.clone() };
-        self.client(agent).await?.check(request).await.map(drop).map_err(explain)
+        answer(self.client(agent)?.check(request)).await.map(drop)
     }
 
     async fn open(&self, agent: &Agent, port: u16, connection: u64) -> Result<Streams, Report> {
@@ -156,7 +155,7 @@ impl Container {
         let (outgoing, frames) = mpsc::channel(QUEUE);
         let mut request = Request::new(tokio_stream::once(head).chain(ReceiverStream::new(frames)));
         request.metadata_mut().insert(CONNECTION_HEADER, connection.into());
-        Ok((self.client(agent).await?.forward(request).await.map_err(explain)?.into_inner(), outgoing))
+        Ok((self.client(agent)?.forward(request).await?.into_inner(), outgoing))
     }
 }
 
@@ -185,12 +184,4 @@ async fn local_container(agent: &Agent, target: &str, no_task: Report) -> Result
         }
         _ => Err(no_task),
     }
-}
-
-fn explain(status: Status) -> Report {
-    if !is_unknown_method(&status) {
-        return status.into();
-    }
-    let failure = Failure::new(FailureKind::Unimplemented, "rcond is too old to forward ports");
-    failure.hint("upgrade it on the host that rconctl talks to, and on the container's node").into()
 }

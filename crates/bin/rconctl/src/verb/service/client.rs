@@ -1,15 +1,9 @@
 //! Calls of the gRPC service `Services`.
 
 use rcon_compat::text::id_text;
-use rcon_proto::{
-    levels::feature_level,
-    replication::STANDBY_LEVEL,
-    routes::{ROUTE_OPTIONS_LEVEL, ROUTES_LABEL},
-    v1,
-};
+use rcon_proto::v1;
 use rcon_rpc::{
     batches::collect,
-    status::is_unknown_method,
     tonic::{Response, Status},
 };
 use rcon_types::{FailureKind, id::ServiceKind};
@@ -21,7 +15,7 @@ const UPDATE_ATTEMPTS: usize = 20;
 
 /// Waits for the answer of a call.
 pub async fn call<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Report> {
-    Box::pin(call).await.map(Response::into_inner).map_err(explain)
+    Ok(Box::pin(call).await?.into_inner())
 }
 
 /// One service.
@@ -31,18 +25,17 @@ pub async fn inspect(agent: &Agent, service: &str) -> Result<v1::ServiceView, Re
 
 /// The services that match the filters.
 pub async fn list(agent: &Agent, filters: Vec<String>) -> Result<Vec<v1::ServiceView>, Report> {
-    Ok(collect(agent.services().list(v1::ListServicesRequest { filters })).await.map_err(explain)?.services)
+    Ok(collect(agent.services().list(v1::ListServicesRequest { filters })).await?.services)
 }
 
 /// The tasks that the request selects, by service and slot, newest first within a slot.
 pub async fn tasks(agent: &Agent, request: v1::ListTasksRequest) -> Result<Vec<v1::TaskView>, Report> {
-    Ok(collect(agent.services().list_tasks(request)).await.map_err(explain)?.tasks)
+    Ok(collect(agent.services().list_tasks(request)).await?.tasks)
 }
 
 /// Checks specifications without storing them. The answers are in their order.
 pub async fn validate(agent: &Agent, request: v1::ValidateServicesRequest) -> Result<Vec<v1::ValidatedService>, Report> {
-    require_features(agent, &request.specs).await?;
-    Ok(Box::pin(collect(agent.services().validate(request))).await.map_err(explain)?.services)
+    Ok(Box::pin(collect(agent.services().validate(request))).await?.services)
 }
 
 /// Stores the specification that `edit` derives from a service. If the service has changed since `current`, reads it and edits again.
@@ -61,48 +54,14 @@ pub async fn update(
             spec_version,
             spec: Some(edit(&current)?),
             login: login.clone(),
-            client_feature_level: feature_level(),
             ..Default::default()
         };
-        require_features(agent, request.spec.as_slice()).await?;
         match call(agent.services().update(request)).await {
             Err(report) if report.kind() == FailureKind::Conflict && attempts < UPDATE_ATTEMPTS => attempts += 1,
             outcome => return outcome,
         }
         current = inspect(agent, &service).await?;
     }
-}
-
-/// Fails if the daemon predates services, and would therefore ignore a setting for them.
-pub async fn require_support(agent: &Agent) -> Result<(), Report> {
-    match agent.services().inspect(v1::ServiceReference::default()).await {
-        Err(status) if is_unknown_method(&status) => Err(explain(status)),
-        _ => Ok(()),
-    }
-}
-
-/// Fails if the specifications have CDI devices, routes, standbys or allow lists, and the daemon would ignore that.
-pub async fn require_features(agent: &Agent, specs: &[v1::ServiceSpec]) -> Result<(), Report> {
-    if specs.iter().filter_map(|spec| spec.task.as_ref()).any(v1::TaskSpec::requests_devices) {
-        crate::older_daemon::require_cdi(agent).await?;
-    }
-    if specs.iter().any(|spec| !spec.routes.is_empty() || spec.labels.contains_key(ROUTES_LABEL)) {
-        crate::verb::route::require_support(agent).await?;
-    }
-    if specs.iter().flat_map(|spec| &spec.routes).any(v1::Route::has_options) {
-        Box::pin(crate::older_daemon::require_level(agent, ROUTE_OPTIONS_LEVEL, "have routes with options")).await?;
-    }
-    if specs
-        .iter()
-        .filter_map(|spec| spec.task.as_ref())
-        .any(|task| task.named_volumes().any(|(_, volume)| volume.replication() != Ok(None)))
-    {
-        Box::pin(crate::older_daemon::require_level(agent, STANDBY_LEVEL, "have volumes with a standby")).await?;
-    }
-    if specs.iter().any(|spec| spec.policy.is_some()) {
-        crate::verb::policy::support::require_for_services(agent).await?;
-    }
-    Ok(())
 }
 
 /// The id of a service.
@@ -118,10 +77,6 @@ pub fn name(view: &v1::ServiceView) -> &str {
 /// A copy of the current specification of a service.
 pub fn spec(view: &v1::ServiceView) -> v1::ServiceSpec {
     view.service.as_ref().and_then(|service| service.spec.clone()).unwrap_or_default()
-}
-
-fn explain(status: Status) -> Report {
-    crate::older_daemon::explain(status, "services")
 }
 
 /// Removes a service, and prints the manager's warnings.

@@ -13,7 +13,7 @@ use crate::{
     connect::Agent,
     output::{line, warnings},
     report::{Outcome, Report},
-    verb::{policy::PolicyFlags, secret},
+    verb::policy::PolicyFlags,
 };
 
 /// Example: rconctl service create --name web --replicas 3 -p 8080:80 nginx
@@ -48,9 +48,6 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut spec = args.spec()?;
     warnings(misplaced_flag(&args.command).as_slice());
-    client::require_support(agent).await?;
-    client::require_features(agent, std::slice::from_ref(&spec)).await?;
-    secret::client::require_support(agent, &spec).await?;
     args.resolution.resolve(agent, &args.image).await?.apply(&mut spec);
     Box::pin(super::image_volumes::warn(agent, &[&spec], args.resolution.no_resolve_image)).await;
     let request = v1::CreateServiceRequest { spec: Some(spec), login: args.resolution.login(&args.image).await? };

@@ -3,7 +3,7 @@
 use clap::Args;
 use rcon_compat::{image::kept, text::printable};
 use rcon_proto::{services::registry_host, v1};
-use rcon_types::{Failure, FailureKind, failure::untyped, registry::ImageParts};
+use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
 use crate::{
     connect::{Agent, answer},
@@ -34,7 +34,7 @@ pub struct Image {
     pub is_local_build: bool,
     /// Why the registry's answer is missing, and what stands in.
     pub warning: Option<String>,
-    /// The first part of `warning`, unless the daemon is too old to send it.
+    /// The first part of `warning`.
     pub lookup_error: Option<String>,
     /// Why this is the image that the service has, and not what has the tag.
     pub kept_reason: Option<String>,
@@ -57,7 +57,7 @@ impl Image {
 
     /// Why the registry's answer is missing, without what stands in.
     pub fn registry_error(&self) -> &str {
-        self.lookup_error.as_deref().or_else(|| self.warning.as_deref().map(untyped::registry_error)).unwrap_or_default()
+        self.lookup_error.as_deref().unwrap_or_default()
     }
 
     /// Copies it to the managers if no registry has it. Call this before a service is written with it, and not in a dry run.
@@ -69,7 +69,6 @@ impl Image {
         }
         let warning = match answer(agent.images().replicate(v1::PinnedImage { image: self.reference.clone() })).await {
             Ok(replicated) => replicated.warning,
-            Err(report) if report.kind() == FailureKind::Unimplemented => return Ok(()),
             Err(report) => format!("image {} was not copied to the managers: {}", self.reference, report.summary()),
         };
         if !warning.is_empty() {

@@ -14,7 +14,7 @@ use crate::{
     connect::Agent,
     output::line,
     report::{Outcome, Report, invalid},
-    verb::{policy::PolicyEdits, secret},
+    verb::policy::PolicyEdits,
 };
 
 /// Example: rconctl service update --image nginx:1.27 --update-order start-first web
@@ -57,7 +57,6 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         return rollback::roll_back(agent, args.service, &args.wait).await;
     }
-    secret::client::require_support(agent, &edited).await?;
     if edited.mode().is_job() && edited.schedule.is_empty() && args.image.is_none() && edited == client::spec(&current) {
         crate::output::warnings(&["nothing has changed, so the job does not run again; add --force to run it".to_owned()]);
     }

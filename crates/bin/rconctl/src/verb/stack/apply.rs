@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use rcon_compose::{Encryption, IMAGE_LABEL, Plan, SecretStep, ServiceStep};
-use rcon_proto::{levels::feature_level, services::registry_host, v1};
+use rcon_proto::{services::registry_host, v1};
 
 use crate::{
     connect::{Agent, answer},
@@ -49,12 +49,7 @@ pub async fn remove_service(agent: &Agent, name: &str) -> Result<(), Report> {
 
 async fn release_ports(agent: &Agent, spec: &v1::ServiceSpec) -> Result<(), Report> {
     line(format!("Updating service {}, whose ports pass to another service", spec.name))?;
-    let request = v1::UpdateServiceRequest {
-        service: spec.name.clone(),
-        spec: Some(spec.clone()),
-        client_feature_level: feature_level(),
-        ..Default::default()
-    };
+    let request = v1::UpdateServiceRequest { service: spec.name.clone(), spec: Some(spec.clone()), ..Default::default() };
     client::call(agent.services().update(request)).await.map(drop)
 }
 
@@ -104,15 +99,7 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
     let was_rolled_back = current.service.as_ref().is_some_and(|service| service.change() == v1::ServiceChange::AutomaticRollback);
     let view = if is_changed || was_rolled_back || login.is_some() {
         let keep_previous_spec = step.follows_port_release;
-        let request = v1::UpdateServiceRequest {
-            service: id,
-            spec_version: 0,
-            spec,
-            login,
-            skip_unchanged: true,
-            keep_previous_spec,
-            client_feature_level: feature_level(),
-        };
+        let request = v1::UpdateServiceRequest { service: id, spec_version: 0, spec, login, skip_unchanged: true, keep_previous_spec };
         client::call(agent.services().update(request)).await?
     } else {
         current.clone()

@@ -181,7 +181,7 @@ impl Builds {
 
     async fn build(&self, agent: &Agent, job: &Job, target: &Target, is_quiet: bool) -> Result<Built, Report> {
         let builder = match &target.node {
-            Some(node) => agent.on(node).await?,
+            Some(node) => agent.on(node)?,
             None => agent.clone(),
         };
         let inputs = job.inputs.try_clone().ok_or_else(|| invalid(format!("the context of `{}` is not a directory", job.image)))?;

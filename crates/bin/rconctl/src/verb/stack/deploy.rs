@@ -184,8 +184,7 @@ async fn observe(agent: &Agent, stack: &str) -> Result<Cluster, Report> {
         networks,
         secrets: secrets.into_iter().chain(configs).filter_map(|view| view.secret).collect(),
         services: services.iter().map(client::spec).collect(),
-        encrypts_overlays: settings.cluster.as_ref().is_some_and(|cluster| cluster.encrypt_overlays),
-        feature_level: settings.cluster.map_or(0, |cluster| cluster.feature_level),
+        encrypts_overlays: settings.cluster.is_some_and(|cluster| cluster.encrypt_overlays),
     })
 }
 

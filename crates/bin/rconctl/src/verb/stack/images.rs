@@ -23,9 +23,6 @@ use crate::{
     },
 };
 
-/// From this feature level on, no manager resolves a tag to a copy that is older than the service's image.
-const COMPARES_IMAGES_LEVEL: u32 = 7;
-
 /// How images are found, by this command and by the nodes.
 #[derive(Debug, Args)]
 pub struct ImageOptions {
@@ -80,7 +77,7 @@ impl ImageOptions {
                     diagnostics.errors.insert(service.position_of_field(v1::ServiceField::Image).refusal(refusal.failure()));
                     continue;
                 }
-                (Some(Ok(found)), Some(current)) if !replaces(agent, flags, cluster, found, &current).await? => {
+                (Some(Ok(found)), Some(current)) if !replaces(found, &current) => {
                     if let Some(reason) = &found.kept_reason {
                         notes.insert(kept::not_replaced(&service.spec.name, reason));
                     } else if found.warning.is_some() {
@@ -157,16 +154,9 @@ fn current_image(cluster: &Cluster, service: &Service) -> Option<Image> {
 }
 
 /// Whether what was found for a tag replaces the image that a service has under that tag.
-async fn replaces(agent: &Agent, flags: &ImageFlags, cluster: &Cluster, found: &Image, current: &Image) -> Result<bool, Report> {
-    if !found.reference.contains('@') || (found.reference == current.reference && found.platforms.is_empty()) {
-        return Ok(false);
-    }
-    if found.may_be_outdated(&current.reference) {
-        return Ok(false);
-    }
-    // An older manager has not compared their ages, so without the registry a loaded build replaces only another loaded one.
-    let is_confirmed = found.lookup == v1::TagLookup::Settled || cluster.feature_level >= COMPARES_IMAGES_LEVEL;
-    Ok(is_confirmed || flags.look_up(agent, &current.reference).await?.is_local_build)
+fn replaces(found: &Image, current: &Image) -> bool {
+    let adds_nothing = found.reference == current.reference && found.platforms.is_empty();
+    found.reference.contains('@') && !adds_nothing && !found.may_be_outdated(&current.reference)
 }
 
 /// A warning if the `platform` in the file can run none of those that the image is known to have.

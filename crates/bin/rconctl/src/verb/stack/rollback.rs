@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     connect::Agent,
-    older_daemon,
     output::{line, warnings},
     report::{ExitCode, Outcome, Report},
     verb::service::client,
@@ -52,9 +51,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         _ => report,
     };
     let request = v1::RollbackStackRequest { stack: stack.clone(), dry_run: args.dry_run, force: args.force };
-    let answer = Box::pin(agent.services().rollback_stack(request)).await;
-    let done = match answer.map_err(|status| older_daemon::explain(status, "stack rollback")) {
-        Ok(done) => done.into_inner(),
+    let done = match client::call(agent.services().rollback_stack(request)).await {
+        Ok(done) => done,
         Err(report) if report.kind() == FailureKind::NotFound => return Err(existing_services(agent, stack).await.err().unwrap_or(report)),
         Err(report) => return Err(in_doubt(report)),
     };
@@ -93,10 +91,8 @@ pub async fn forget(agent: &Agent, stack: &str) -> Result<(), Report> {
     begin(agent, v1::StackDeploy { stack: stack.to_owned(), ..Default::default() }).await
 }
 
-/// An older daemon saves nothing.
 async fn begin(agent: &Agent, deploy: v1::StackDeploy) -> Result<(), Report> {
-    let answer = Box::pin(agent.services().begin_stack_deploy(deploy)).await.map(drop);
-    older_daemon::or(answer, async { Ok(()) }).await
+    client::call(agent.services().begin_stack_deploy(deploy)).await.map(drop)
 }
 
 fn describe(args: &Args, done: &v1::RollbackStackResponse) -> String {

@@ -12,7 +12,6 @@ use rcon_types::text::{decode_lossy, read_bytes};
 
 use crate::{
     connect::Agent,
-    older_daemon,
     output::line,
     report::{Report, invalid},
 };
@@ -63,8 +62,7 @@ pub async fn update(agent: &Agent, request: v1::UpdateAlertsRequest) -> Result<(
     if request == v1::UpdateAlertsRequest::default() {
         return Ok(());
     }
-    let updated = AlertsClient::new(agent.channel()).update(request.clone()).await;
-    let status = updated.map_err(|status| older_daemon::explain(status, "alerts"))?.into_inner();
+    let status = AlertsClient::new(agent.channel()).update(request.clone()).await?.into_inner();
     if status.has_alert_url {
         let format = status.format().as_str_name().trim_start_matches("ALERT_FORMAT_").to_lowercase();
         line(format_args!(
@@ -82,6 +80,6 @@ pub async fn update(agent: &Agent, request: v1::UpdateAlertsRequest) -> Result<(
 
 /// Has the leader send a test message.
 pub async fn test(agent: &Agent) -> Result<(), Report> {
-    AlertsClient::new(agent.channel()).test(v1::TestAlertRequest {}).await.map_err(|status| older_daemon::explain(status, "alerts"))?;
+    AlertsClient::new(agent.channel()).test(v1::TestAlertRequest {}).await?;
     line("The receiver accepted the test alert.").map(drop)
 }

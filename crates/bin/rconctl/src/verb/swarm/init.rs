@@ -15,7 +15,6 @@ use crate::{
     output::{line, warnings},
     reference::parse_prefix,
     report::Outcome,
-    verb::service,
 };
 
 /// Example: rconctl swarm init --advertise-addr 10.0.0.1
@@ -86,12 +85,6 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.force_new_cluster {
         return recover::force(agent).await;
-    }
-    if args.task_history_limit.is_some() {
-        service::client::require_support(agent).await?;
-    }
-    if args.relay_port.is_some() {
-        crate::older_daemon::require_relays(agent).await?;
     }
     let pools = args.default_addr_pool.iter().map(|pool| parse_prefix("--default-addr-pool", pool)).collect::<Result<_, _>>()?;
     let made = v1::SwarmInitRequest {

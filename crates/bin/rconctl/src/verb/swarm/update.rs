@@ -17,7 +17,6 @@ use crate::{
     output::{line, warnings},
     reference::parse_prefix,
     report::{Outcome, Report, invalid},
-    verb::{route, service},
 };
 
 /// Example: rconctl swarm update --data-path-port 8472
@@ -123,22 +122,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
-    if args.task_history_limit.is_some() {
-        service::client::require_support(agent).await?;
-    }
-    if args.relay_port.is_some() {
-        crate::older_daemon::require_relays(agent).await?;
-    }
     let ingress = args.ingress()?;
-    if args.encrypt_overlays == Some(true) {
-        crate::older_daemon::require_default_encryption(agent).await?;
-    }
-    if ingress.is_some() {
-        route::require_support(agent).await?;
-    }
-    if ingress.as_ref().is_some_and(v1::IngressUpdate::needs_options_level) {
-        crate::older_daemon::require_level(agent, rcon_proto::routes::ROUTE_OPTIONS_LEVEL, "have these settings for certificates").await?;
-    }
     let pools = args.add_addr_pool.iter().map(|pool| parse_prefix("--add-addr-pool", pool)).collect::<Result<_, _>>()?;
     let asked = v1::UpdateClusterRequest {
         data_path_port: args.data_path_port.map(u32::from),
@@ -170,10 +154,10 @@ async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
     Ok(done)
 }
 
-/// What `--backup-key` asks for. No key is created for a cluster that cannot use it.
+/// What `--backup-key` asks for. No key is created unless the managers answer.
 async fn backup_keys(flag: Option<&str>, agent: &Agent) -> Result<Option<v1::BackupKeys>, Report> {
     let Some(path) = flag.map(Path::new) else { return Ok(None) };
-    automatic_backups::require_support(agent).await?;
+    automatic_backups::cluster(agent).await?;
     if path.as_os_str().is_empty() {
         warnings(&["this turns automatic backups off".to_owned()]);
         return Ok(Some(v1::BackupKeys::default()));

@@ -34,7 +34,8 @@ pub struct Args {
 
 /// Prints events as they happen, until it is interrupted.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let filter = Filter::parse(&args.filter)?;
+    // Before the daemon is asked, so that a mistake is reported at once.
+    Filter::parse(&args.filter)?;
     let time = |flag, text: &Option<String>| text.as_ref().map(|text| clock::parse(flag, text)).transpose();
     let asked =
         v1::EventsRequest { since_ms: time("--since", &args.since)?, until_ms: time("--until", &args.until)?, filters: args.filter };
@@ -42,14 +43,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let template = format.filter(|format| *format != "json").map(Template::parse).transpose()?;
     let mut events = answer(agent.system().events(Request::new(asked))).await?;
     while let Some(event) = events.message().await? {
-        // An older daemon ignores the filters in the request.
-        if filter.fits(&event) {
-            match &template {
-                Some(template) => print(&each_through(template, &[object(&event)])?)?,
-                None if format.is_some() => crate::output::json_line(object(&event))?,
-                None => line(text(&event))?,
-            };
-        }
+        match &template {
+            Some(template) => print(&each_through(template, &[object(&event)])?)?,
+            None if format.is_some() => crate::output::json_line(object(&event))?,
+            None => line(text(&event))?,
+        };
     }
     Ok(crate::report::ExitCode::SUCCESS)
 }

@@ -55,8 +55,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 async fn summary(agent: &Agent) -> Option<ClusterSummary> {
     let confirmed = async {
         answer(agent.control().get_cluster(v1::GetClusterRequest { stale: false })).await.ok()?;
-        // A daemon or a cluster that predates services has none.
-        Some(service::client::list(agent, Vec::new()).await.unwrap_or_default())
+        service::client::list(agent, Vec::new()).await.ok()
     };
     let nodes = listing::nodes(agent, v1::StreamNodesRequest { stale: true, filters: Vec::new() });
     let (nodes, services) = tokio::join!(nodes, tokio::time::timeout(QUORUM_TIMEOUT, confirmed));

@@ -49,7 +49,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         warnings(&[format!("{STANDBY_LABEL} has no effect here; set it on a service's mount, or use `rconctl volume replicate`")]);
     }
     let created = match args.node.client(agent)? {
-        Some(mut node) => args.node.call(node.create(asked)).await?,
+        Some(mut node) => Box::pin(answer(node.create(asked))).await?,
         None => answer(agent.volumes().create(asked)).await?,
     };
     warnings(&created.warnings);

@@ -32,7 +32,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let compression = compression(args.output.as_deref()).into();
     let asked = v1::ExportVolumeRequest { volume: args.volume, compression, pause: args.pause };
     let archive = match args.node.client(agent)? {
-        Some(mut node) => args.node.call(node.export(asked)).await?,
+        Some(mut node) => Box::pin(answer(node.export(asked))).await?,
         None => answer(agent.volumes().export(asked)).await?,
     };
     save(archive, args.output).await

@@ -51,7 +51,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     });
     let upload = Request::new(ReceiverStream::new(messages));
     let imported = match args.node.client(agent)? {
-        Some(mut node) => args.node.call(node.import(upload)).await,
+        Some(mut node) => Box::pin(answer(node.import(upload))).await,
         None => answer(agent.volumes().import(upload)).await,
     };
     if let Ok(fed) = feeding.await {

@@ -5,7 +5,7 @@ use rcon_compat::text::{id_text, printable, time_text};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, id::NodeKind};
 
-use super::standby::{call, finish};
+use super::standby::finish;
 use crate::{
     archive::meanwhile,
     clock::age_text,
@@ -13,6 +13,7 @@ use crate::{
     connect::Agent,
     output::{line, warnings},
     report::{Outcome, Report},
+    verb::service::client::call,
 };
 
 /// Example: rconctl volume promote data

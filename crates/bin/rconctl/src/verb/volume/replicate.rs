@@ -9,12 +9,13 @@ use rcon_types::{ByteSize, Failure, FailureKind};
 
 use super::{
     STALL,
-    standby::{call, finish, primaries},
+    standby::{finish, primaries},
 };
 use crate::{
     archive::meanwhile,
     connect::Agent,
     report::{ExitCode, Outcome},
+    verb::service::client::call,
     verb::service::wait::{Poller, interruptible},
 };
 

@@ -59,7 +59,7 @@ fn warn_unless_known(warning: &str, known: &str) {
 
 async fn remove(asked: v1::RemoveVolumeRequest, node: &NodeFlag, agent: &Agent) -> Result<v1::RemoveVolumeResponse, Report> {
     match node.client(agent)? {
-        Some(mut client) => node.call(client.remove(asked)).await,
+        Some(mut client) => Box::pin(answer(client.remove(asked))).await,
         None => answer(agent.volumes().remove(asked)).await,
     }
 }

@@ -3,28 +3,17 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::v1;
-use rcon_rpc::{
-    batches::collect,
-    tonic::{Response, Status},
-};
+use rcon_rpc::batches::collect;
 
 use super::relocate;
 use crate::{
     connect::Agent,
-    older_daemon,
     report::{Outcome, Report},
 };
 
-/// Waits for the answer of a call.
-pub async fn call<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Report> {
-    Box::pin(call).await.map(Response::into_inner).map_err(|status| older_daemon::explain(status, "standby volumes"))
-}
-
 /// The copies that the cluster has recorded, and their standbys.
 pub async fn recorded(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
-    let listed = Box::pin(collect(agent.services().list_volumes(v1::ListRecordedVolumesRequest::default()))).await;
-    let listed = older_daemon::or(listed, async { Ok(v1::ListVolumesResponse::default()) }).await?;
-    Ok(listed.volumes)
+    Ok(Box::pin(collect(agent.services().list_volumes(v1::ListRecordedVolumesRequest::default()))).await?.volumes)
 }
 
 /// The primary copies of the cluster's replicated volumes.

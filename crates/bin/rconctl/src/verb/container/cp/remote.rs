@@ -53,7 +53,7 @@ pub async fn destination(agent: &Agent, container: &str, to: &str) -> Result<Des
 
 /// Files of a container as a tar stream.
 pub async fn archive(agent: &Agent, container: &str, from: &str, follow: bool, name: &str) -> Result<Streaming<v1::TarPiece>, Report> {
-    let (agent, container) = locate(agent, container).await?;
+    let (agent, container) = locate(agent, container)?;
     let asked = v1::ReadFilesRequest { from: Some(path(&container, from, follow)), name: name.to_owned() };
     answer(agent.files().read(asked)).await
 }
@@ -79,7 +79,7 @@ pub fn pieces(mut archive: Streaming<v1::TarPiece>) -> Pieces {
 /// Unpacks a tar stream into a directory of a container.
 pub async fn unpack(agent: &Agent, container: &str, directory: &str, keep_owners: bool, mut pieces: Pieces) -> Result<(), Report> {
     let (sender, messages) = mpsc::channel(WAITING);
-    let (agent, container) = locate(agent, container).await?;
+    let (agent, container) = locate(agent, container)?;
     let head = v1::WriteFilesHead { into: Some(path(&container, directory, true)), keep_owners };
     let feeding = rcon_spawn::task(async move {
         let mut part = Part::Head(head);

@@ -370,7 +370,8 @@ mod tests {
         let seen = view(false, Some(UpdateState::Completed), |service| service.spec = Some(spec));
         let waiting = task(v1::TaskState::Pending, TaskCause::New, "waiting for service db to start");
         assert_eq!(verdicts(&seen, &waiting, [0, 60])[1], Verdict::Converging);
-        let stranded = task(v1::TaskState::Pending, TaskCause::New, "no suitable node (insufficient memory)");
+        let mut stranded = task(v1::TaskState::Pending, TaskCause::New, "no suitable node (insufficient memory)");
+        stranded[0].set_pending_reason(v1::PendingReason::NoNode);
         assert!(matches!(verdicts(&seen, &stranded, [0, 60])[1], Verdict::Failed(_)));
         for (reason, waits) in
             [(v1::PendingReason::Dependency, true), (v1::PendingReason::NoNode, false), (v1::PendingReason::NoAddress, false)]

@@ -1,10 +1,7 @@
 //! Ends the wait for a service that is held back by one that has failed. Pure.
 
 use rcon_proto::v1::{self, PendingReason};
-use rcon_types::{
-    Failure, FailureKind,
-    failure::{Reason, untyped},
-};
+use rcon_types::{Failure, FailureKind};
 
 use super::convergence::Verdict;
 
@@ -32,12 +29,7 @@ pub fn awaits_dependencies(view: &v1::ServiceView, tasks: &[v1::TaskView]) -> bo
 
 fn is_stranded(view: &v1::TaskView) -> bool {
     match view.pending_reason() {
-        PendingReason::Dependency => false,
+        PendingReason::Unspecified | PendingReason::Dependency => false,
         PendingReason::NoNode | PendingReason::NoAddress | PendingReason::Volume => true,
-        // Older managers send only the text.
-        PendingReason::Unspecified => {
-            let status = view.task.as_ref().and_then(|task| task.status.as_ref());
-            status.is_some_and(|status| untyped::pending_reasons(&status.error).contains(&Reason::NoSuitableNode))
-        }
     }
 }

@@ -15,8 +15,8 @@ pub async fn warnings(agent: &Agent, services: Vec<String>, wait: bool) -> Vec<S
             let warning = |missing: v1::Trouble| format!("some connections will hang: {}\n  hint: {}", missing.text, missing.hint);
             summarize(&check.into_inner().missing).into_iter().map(warning).collect()
         }
-        // An older daemon, or a service that was removed meanwhile.
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::NotFound) => Vec::new(),
+        // A service was removed meanwhile.
+        Err(status) if status.code() == Code::NotFound => Vec::new(),
         Err(status) => vec![format!("the paths between the nodes were not checked: {}", status_to_failure(status).message)],
     }
 }

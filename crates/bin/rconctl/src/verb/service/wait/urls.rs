@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rcon_compat::{
-    route::{state as route_state, state_word as route_word, url},
+    route::{state_word as route_word, url},
     text::printable,
 };
 use rcon_proto::v1::{self, RouteState};
@@ -54,7 +54,7 @@ pub async fn report(agent: &Agent, services: &[v1::ServiceView], routes: &[v1::R
 
 /// The routes of a service that are pending or have a problem.
 pub fn not_serving<'a>(service: &v1::ServiceView, routes: &'a [v1::RouteView]) -> Vec<&'a v1::RouteView> {
-    routes.iter().filter(|view| route_state(view) != RouteState::Serving && is_of(view, service)).collect()
+    routes.iter().filter(|view| view.state() != RouteState::Serving && is_of(view, service)).collect()
 }
 
 async fn settled(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet: bool) -> Result<Vec<v1::RouteView>, Report> {
@@ -75,7 +75,7 @@ async fn settled(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet:
 }
 
 fn patience(view: &v1::RouteView) -> Duration {
-    match route_state(view) {
+    match view.state() {
         _ if awaits_certificate(view) => CERTIFICATE_WAIT,
         RouteState::Pending | RouteState::Degraded if !view.awaited_nodes.is_empty() => PROXY_WAIT,
         RouteState::Degraded | RouteState::Failing if view.serving_tasks > 0 => REPORT_DELAY,
@@ -85,7 +85,7 @@ fn patience(view: &v1::RouteView) -> Duration {
 
 fn awaits_certificate(view: &v1::RouteView) -> bool {
     let has_none = view.certificate_expires_ms == 0 && view.route.as_ref().is_some_and(|route| route.tls() == v1::RouteTls::Auto);
-    route_state(view) == RouteState::Pending && (has_none || view.awaited_nodes.is_empty())
+    view.state() == RouteState::Pending && (has_none || view.awaited_nodes.is_empty())
 }
 
 fn is_of(view: &v1::RouteView, service: &v1::ServiceView) -> bool {

@@ -5,14 +5,13 @@ pub mod stored;
 
 use std::time::Duration;
 
-use rcon_proto::{backups::BACKUPS_LEVEL, v1};
+use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     clock,
     connect::{Agent, answer},
-    older_daemon,
     output::{line, warnings},
     report::{Outcome, Report},
 };
@@ -26,9 +25,9 @@ pub async fn cluster(agent: &Agent) -> Result<v1::Cluster, Report> {
     Ok(answer(agent.control().get_cluster(v1::GetClusterRequest::default())).await?.cluster.unwrap_or_default())
 }
 
-/// Whether the cluster could back itself up, and nobody has turned that on or off.
+/// Whether nobody has turned automatic backups on or off.
 pub const fn is_unconfigured(cluster: &v1::Cluster) -> bool {
-    cluster.backup_status.is_none() && cluster.feature_level >= BACKUPS_LEVEL
+    cluster.backup_status.is_none()
 }
 
 /// Turns on the backups of a new cluster, with a new key unless some are given, and waits for the first. The managers get a key only
@@ -38,7 +37,6 @@ pub async fn start(agent: &Agent, given: Option<v1::BackupKeys>) -> Result<(), R
         return Ok(());
     }
     let Some(keys) = given.or_else(key_file::print_new) else { return Ok(()) };
-    require_support(agent).await?;
     let is_on = !keys.recipient.is_empty();
     answer(agent.control().update_cluster(v1::UpdateClusterRequest { backup_keys: Some(keys), ..Default::default() })).await?;
     if is_on && let Err(report) = wait(agent).await {
@@ -47,14 +45,8 @@ pub async fn start(agent: &Agent, given: Option<v1::BackupKeys>) -> Result<(), R
     Ok(())
 }
 
-/// Fails where the managers would ignore a request about backups.
-pub async fn require_support(agent: &Agent) -> Result<(), Report> {
-    older_daemon::require_level(agent, BACKUPS_LEVEL, "back itself up").await
-}
-
 /// Has the leader write a backup, with new keys if any are given, and waits for it.
 pub async fn request(agent: &Agent, backup_keys: Option<v1::BackupKeys>) -> Result<v1::BackupStatus, Report> {
-    require_support(agent).await?;
     answer(agent.control().update_cluster(v1::UpdateClusterRequest { backup_keys, request_backup: true, ..Default::default() })).await?;
     wait(agent).await
 }
@@ -81,7 +73,10 @@ fn failed(what: &str, why: String) -> Report {
 }
 
 /// `swarm backup --now`. A script may go on to remove a host, so a missing copy is a failure.
+///
+/// `rcond.service` runs it during an upgrade, when `rconctl` is already new and the daemon is not.
 pub async fn now(agent: &Agent) -> Outcome {
+    let agent = &agent.for_any_format();
     let status = request(agent, None).await?;
     if !status.error.is_empty() {
         return Err(failed(&format!("backup {} lacks copies", status.name), status.error));

@@ -15,7 +15,6 @@ use tokio::time::timeout;
 use crate::{
     connect::{Agent, answer},
     endpoint::Endpoint,
-    older_daemon,
     output::warnings,
     report::{Report, invalid},
 };
@@ -24,8 +23,7 @@ const CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 
 /// The backups that a daemon stores, the oldest first.
 pub async fn list(agent: &Agent) -> Result<BTreeSet<BackupName>, Report> {
-    let listed = BackupsClient::new(agent.channel()).list(v1::ListBackupsRequest {}).await;
-    let names = listed.map_err(|status| older_daemon::explain(status, "automatic backups"))?.into_inner().names;
+    let names = answer(BackupsClient::new(agent.channel()).list(v1::ListBackupsRequest {})).await?.names;
     Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
 }
 

@@ -1,7 +1,5 @@
 //! Turns automatic backups on for a cluster that never had them, and makes one before an upgrade.
 
-use std::time::Duration;
-
 use rcon_compat::text::id_text;
 use rcon_provision::{Action, Host, Plan};
 use rcon_types::{Failure, id::ClusterKind};
@@ -15,11 +13,8 @@ use crate::{
     endpoint::contexts,
     output::{line, warnings},
     report::{Report, invalid},
-    verb::swarm::automatic_backups::{cluster, is_unconfigured, key_file, request, require_support},
+    verb::swarm::automatic_backups::{cluster, is_unconfigured, key_file, request},
 };
-
-/// How long the leader may take to raise the feature level after an upgrade.
-const LEVEL_RAISED: Duration = Duration::from_secs(3);
 
 /// Makes a backup if the plan replaces the daemon of a member, and backups are on.
 pub async fn before_upgrade(managers: &Managers<'_>, plan: &Plan, hosts: &[Host], progress: &Progress) -> Result<(), Failure> {
@@ -45,10 +40,6 @@ pub async fn would_turn_on(managers: &Managers<'_>) -> bool {
 pub async fn turn_on(managers: &Managers<'_>) -> Result<(), Report> {
     let known = retry(limits::ELECTION, async || managers.ask(cluster).await).await?;
     if known.backup_status.is_some() {
-        return Ok(());
-    }
-    if let Err(failure) = retry(LEVEL_RAISED, async || managers.ask(require_support).await).await {
-        warnings(&[format!("automatic backups stay off: {}", failure.message)]);
         return Ok(());
     }
     let directory = contexts::directory().ok_or_else(|| invalid("there is no home directory for the backup key: set RCON_CONFIG"))?;

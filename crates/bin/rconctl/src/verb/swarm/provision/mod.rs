@@ -211,10 +211,6 @@ impl Provisioning<'_> {
         self.show_briefly("test the traffic to the other hosts");
         let cluster = cluster.clone()?;
         probe::control_ports(&self.sessions, &self.request, hosts, Some(&cluster)).await?;
-        if hosts[0].reached.is_none() {
-            self.progress.note("the traffic between the hosts was not tested, because their release is too old for that");
-            return Ok(rcon_provision::Outcome::default());
-        }
         let managers = self.managers(plan);
         let (test, cluster) = Box::pin(Tester { request: &self.request, sessions: &self.sessions, hosts, managers }.run(&cluster)).await?;
         Ok(test.outcome(&Topology::new(&self.request, hosts, Some(&cluster))))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use rcon_proto::v1::{self, open_probe_request::Target};
 use rcon_provision::{Address, Cluster, Host, Request, Topology};
-use rcon_rpc::{probe_network::ProbeTarget, status::is_unknown_method, tonic::Status};
+use rcon_rpc::{probe_network::ProbeTarget, tonic::Status};
 use rcon_types::{Failure, FailureKind};
 
 use super::session::Session;
@@ -23,15 +23,11 @@ pub async fn open_all(sessions: &[Session], target: impl Fn(usize) -> Option<Tar
     join_all((0..sessions.len()).map(|at| Box::pin(open(at)))).await
 }
 
-/// Sets `reached` of all hosts, or of none if one runs a release that cannot probe.
+/// Sets `reached` of all hosts.
 pub async fn control_ports(sessions: &[Session], request: &Request, hosts: &mut [Host], cluster: Option<&Cluster>) -> Result<(), Failure> {
     let roots = cluster.map_or(&[][..], |cluster| &cluster.roots_pem[..]);
-    let measured = Box::pin(measure(sessions, hosts, &Topology::new(request, hosts, cluster), roots)).await;
-    match measured {
-        Ok(all) => hosts.iter_mut().zip(all).for_each(|(host, reached)| host.reached = Some(reached)),
-        Err(failure) if failure.kind == FailureKind::Unimplemented => {}
-        Err(failure) => return Err(failure),
-    }
+    let all = Box::pin(measure(sessions, hosts, &Topology::new(request, hosts, cluster), roots)).await?;
+    hosts.iter_mut().zip(all).for_each(|(host, reached)| host.reached = Some(reached));
     Ok(())
 }
 
@@ -63,6 +59,8 @@ async fn measure(
 
 /// The failure of a call that is a part of a test.
 pub fn failed(session: &Session, status: Status) -> Failure {
-    let kind = if is_unknown_method(&status) { FailureKind::Unimplemented } else { FailureKind::Unavailable };
-    Failure { kind, ..rcon_rpc::status_to_failure(status).during(format!("{}: could not test the network", session.name())) }
+    Failure {
+        kind: FailureKind::Unavailable,
+        ..rcon_rpc::status_to_failure(status).during(format!("{}: could not test the network", session.name()))
+    }
 }

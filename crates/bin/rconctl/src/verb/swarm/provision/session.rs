@@ -163,7 +163,7 @@ pub struct Session {
     pub login: Login,
     /// The address that ssh has dialled.
     pub dialled: Option<IpAddr>,
-    /// Its daemon. The connection is opened again after a restart.
+    /// Its daemon, of this release or the previous one, through the host's own `rconctl`. The connection is opened again after a restart.
     pub agent: Agent,
     shell: Shell,
     _master: Master,
@@ -198,7 +198,7 @@ impl Session {
         }
         let (arguments, input) = (shell.arguments("rconctl system dial-stdio"), shell.password.clone());
         let call = Call { arguments, input, shows_messages: false, during: format!("could not reach rcond on {name}") };
-        let agent = Agent::over(rcon_rpc::connect_stream(move || Box::pin(ssh::open(call.clone()))));
+        let agent = Agent::over(rcon_rpc::connect_stream(move || Box::pin(ssh::open(call.clone())))).for_any_format();
         let dialled = Box::pin(shell.target.address()).await;
         Ok(Self { login, dialled, agent, shell, _master: master })
     }

@@ -34,7 +34,7 @@ async fn host(session: &Session) -> Result<Host, Failure> {
     let certified = CertificateChain::from_pem(&system.certificate).and_then(|chain| chain.identity(SystemTime::now())).ok();
     let certified = certified.map(|identity| Member { cluster: identity.cluster_id, node: identity.node_id, role: identity.role });
     let (daemon, member) = if system.is_answering {
-        let hint = "check that sudo finds rconctl there. Release 4c19c85 has no remote access: upgrade it by hand";
+        let hint = "check that sudo finds rconctl there, and that it has `system dial-stdio`; if it has not, upgrade that host by hand";
         let (daemon, member) =
             retry(limits::ELECTION, async || daemon(&session.agent).await).await.map_err(|failure| failure.hint(hint))?;
         (Some(daemon), member)
