@@ -1,16 +1,8 @@
 //! The field of a service's specification that a flag of `rconctl service create` sets.
 
-use rcon_types::failure::untyped;
-
 use crate::v1::ServiceField;
 
 impl ServiceField {
-    /// The field whose flag an older manager's refusal names first. Quoted values, which are the user's text, are not searched.
-    #[must_use]
-    pub fn named_in(message: &str) -> Self {
-        untyped::flag_candidates(message).find_map(Self::of_flag).unwrap_or_default()
-    }
-
     /// The field that a flag sets, such as the `field` of a failure.
     #[must_use]
     pub fn of_flag(flag: &str) -> Option<Self> {
@@ -44,24 +36,5 @@ impl ServiceField {
             _ if flag.starts_with("--restart-") => Self::Restart,
             _ => return None,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_whole_flag_outside_quotes_names_the_field() {
-        for (message, field) in [
-            ("--replicas-max-per-node: a global service has one task on each node", ServiceField::MaxReplicasPerNode),
-            ("--route: routes need port 80/tcp", ServiceField::Routes),
-            ("invalid --constraint `a`: it has no operator", ServiceField::Constraints),
-            ("port 80/tcp is in use by service `web`", ServiceField::Ports),
-            ("--mode: this version does not support that value", ServiceField::Unspecified),
-            ("invalid command `sh --image`", ServiceField::Unspecified),
-        ] {
-            assert_eq!(ServiceField::named_in(message), field, "{message}");
-        }
     }
 }
