@@ -2,20 +2,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use rcon_health::{
+    Message,
+    cluster::Cluster,
+    last_line::LastLines,
+    standalone::Standalone,
+    usage::{History, Usage},
+};
 use rcon_proto::v1;
 use tokio::sync::watch::Sender;
 
-use crate::{
-    daemon::Daemon,
-    model::{
-        Message,
-        cluster::Cluster,
-        events::EventLog,
-        logs::LastLines,
-        standalone::Standalone,
-        usage::{History, Usage},
-    },
-};
+use crate::{daemon::Daemon, model::events::EventLog};
 
 /// What all pages share.
 pub struct Hub {

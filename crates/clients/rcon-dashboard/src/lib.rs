@@ -28,14 +28,8 @@ use rcon_rpc::Channel;
 use rcon_types::{Failure, FailureKind};
 use tokio::net::TcpListener;
 
+pub use crate::watch::once::Health;
 use crate::{daemon::Daemon, hub::Hub, server::Server};
-pub use crate::{
-    model::{
-        problems::{Kind as ProblemKind, Problem, Severity},
-        state::{ServiceLists, ServiceState},
-    },
-    watch::once::Health,
-};
 
 /// A dashboard that has its port, and does not answer yet.
 #[derive(Debug)]

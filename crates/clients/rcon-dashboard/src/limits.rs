@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-pub use rcon_health::limits::SAMPLE_MISSES;
-
 /// Open connections of all clients. A browser has up to six.
 pub const CONNECTIONS: usize = 128;
 /// A connection is closed when the headers of its next request take longer, or are larger.

@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use rcon_health::Message;
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, MutexExt};
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ use crate::{
     assets,
     hub::Hub,
     limits,
-    model::{Message, doctor},
+    model::doctor,
     stream::{self, Browser},
 };
 

@@ -1,7 +1,8 @@
 //! `rconctl status`
 
 use rcon_compat::text::printable;
-use rcon_dashboard::{Health, Problem, Severity};
+use rcon_dashboard::Health;
+use rcon_health::problems::{Problem, Severity};
 use rcon_proto::v1;
 use rcon_types::list::abridged;
 use serde_json::{Value, json};

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
+use rcon_health::{cluster::Cluster, service::Task};
 use rcon_proto::v1;
 use serde::Serialize;
 
-use super::{cluster::Cluster, service::Task};
 use crate::limits;
 
 /// Something that happened.

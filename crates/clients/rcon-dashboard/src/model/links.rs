@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use rcon_compat::text::id_text;
+use rcon_health::{cluster::Cluster, rate};
 use rcon_proto::v1;
 use rcon_types::id::NodeKind;
 use serde::Serialize;
 
-use super::{cluster::Cluster, rate};
 use crate::limits;
 
 /// What the sampled nodes report.
@@ -99,7 +99,7 @@ impl NodeTraffic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::cluster::Node;
+    use rcon_health::cluster::Node;
 
     fn sample(seconds: u64, bytes: u64, handshake_age_ms: Option<u64>) -> v1::HostTraffic {
         let peer = v1::PeerTraffic { tx_bytes: bytes, rx_bytes: 2 * bytes, handshake_age_ms, ..Default::default() };

@@ -5,11 +5,10 @@ use std::{
     collections::{BTreeSet, VecDeque},
 };
 
-pub use rcon_health::last_line::{LastLine, LastLines};
+use rcon_health::{cluster::Cluster, service::Task};
 use rcon_proto::v1;
 use serde::Serialize;
 
-use super::{cluster::Cluster, service::Task};
 use crate::limits;
 
 /// The tasks of a service whose logs can be read now, or `only` that one. Unfinished ones come first, then the latest to finish.
@@ -61,7 +60,7 @@ pub fn keep_newest(batch: &mut VecDeque<Line>, line: Line) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::cluster::Node;
+    use rcon_health::cluster::Node;
 
     #[test]
     fn long_lines_are_cut_and_a_flood_keeps_its_newest_lines() {

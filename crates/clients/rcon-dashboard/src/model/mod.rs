@@ -8,5 +8,3 @@ pub mod links;
 pub mod logs;
 pub mod policy;
 pub mod storage;
-
-pub use rcon_health::{Message, cluster, network, problems, rate, route, service, standalone, state, usage};

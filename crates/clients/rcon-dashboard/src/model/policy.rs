@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 
 use rcon_compat::denial::{list_name, merge};
+use rcon_health::Message;
 use rcon_proto::{policy, v1};
 use rcon_types::Failure;
 use serde::Serialize;
 
-use super::Message;
 use crate::limits;
 
 /// The network policy of one service.

@@ -1,10 +1,10 @@
 //! The volumes of all nodes, and the disk space that one node uses.
 
+use rcon_health::Message;
 use rcon_proto::v1;
 use rcon_types::Failure;
 use serde::Serialize;
 
-use super::Message;
 use crate::limits;
 
 /// As `volume ls --cluster`.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use rcon_clock::now_ms;
+use rcon_health::problems;
 
 use super::{Browser, json};
-use crate::{hub::Hub, model::problems};
+use crate::hub::Hub;
 
 /// Sends everything once, and then each part when it changes.
 pub async fn feed(hub: Arc<Hub>, browser: Browser) -> Option<()> {

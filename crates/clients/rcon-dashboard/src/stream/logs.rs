@@ -7,6 +7,7 @@ use std::{
 
 use rcon_clock::now_ms;
 use rcon_compat::service::logs::LogCursor;
+use rcon_health::{Message, service::Task};
 use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
@@ -20,11 +21,7 @@ use super::{Browser, json};
 use crate::{
     hub::Hub,
     limits,
-    model::{
-        Message,
-        logs::{self, Line},
-        service::Task,
-    },
+    model::logs::{self, Line},
 };
 
 /// Sends the last lines of each task, then new ones in batches. Tasks that start later are followed too.

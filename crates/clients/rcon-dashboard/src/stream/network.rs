@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt, stream};
+use rcon_health::{Message, network::Endpoint};
 use rcon_proto::v1;
 use tokio::time::{Instant, sleep};
 
@@ -10,11 +11,7 @@ use super::{Browser, json};
 use crate::{
     hub::Hub,
     limits,
-    model::{
-        Message,
-        links::{self, Links, NodeTraffic},
-        network::Endpoint,
-    },
+    model::links::{self, Links, NodeTraffic},
     watch::sample_nodes,
 };
 

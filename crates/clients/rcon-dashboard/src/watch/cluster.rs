@@ -3,22 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use rcon_clock::now_ms;
+use rcon_health::{
+    cluster::{Cluster, Host, Node, Status},
+    network::Network,
+    route::{Certificate, Route},
+    service::{Service, Task},
+    state,
+};
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    daemon::Daemon,
-    hub::Hub,
-    limits,
-    model::{
-        cluster::{Cluster, Host, Node, Status},
-        events,
-        network::Network,
-        route::{Certificate, Route},
-        service::{Service, Task},
-        state,
-    },
-};
+use crate::{daemon::Daemon, hub::Hub, limits, model::events};
 
 pub async fn run(hub: &Hub) {
     let mut poller = Poller { daemon: &hub.daemon, refreshed: Instant::now(), safeguards_due: Instant::now(), backoff: limits::RETRY };

@@ -3,22 +3,18 @@
 use futures::future::join_all;
 use rcon_clock::now_ms;
 use rcon_compat::service::logs::LogCursor;
+use rcon_health::{
+    cluster::Cluster,
+    last_line::{LastLine, LastLines},
+    problems,
+    service::Task,
+};
 use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{sleep, timeout};
 
-use crate::{
-    daemon::Daemon,
-    hub::Hub,
-    limits,
-    model::{
-        cluster::Cluster,
-        logs::{LastLine, LastLines},
-        problems,
-        service::Task,
-    },
-};
+use crate::{daemon::Daemon, hub::Hub, limits};
 
 pub async fn run(hub: &Hub) {
     loop {

@@ -9,21 +9,16 @@ use std::sync::Arc;
 
 use futures::{StreamExt, stream};
 use rcon_clock::now_ms;
+use rcon_health::{
+    Message,
+    cluster::Status,
+    usage::{Meter, Usage},
+};
 use rcon_proto::v1;
 use rcon_types::Failure;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::{
-    daemon::Daemon,
-    hub::Hub,
-    limits,
-    model::{
-        Message,
-        cluster::Status,
-        events::Event,
-        usage::{Meter, Usage},
-    },
-};
+use crate::{daemon::Daemon, hub::Hub, limits, model::events::Event};
 
 /// Never returns.
 pub async fn run(hub: &Hub) {

@@ -1,22 +1,19 @@
 //! One reading of all that problems depend on, for `rconctl status`.
 
 use rcon_clock::now_ms;
+use rcon_health::{
+    Message,
+    cluster::{Cluster, Status},
+    last_line::LastLines,
+    problems::{self, Problem},
+    usage::{Meter, Usage},
+};
 use rcon_proto::v1;
 use rcon_rpc::Channel;
 use rcon_types::{Failure, FailureKind};
 
 use super::{cluster, last_lines, sample_nodes, standalone};
-use crate::{
-    daemon::Daemon,
-    limits,
-    model::{
-        Message,
-        cluster::{Cluster, Status},
-        logs::LastLines,
-        problems::{self, Problem},
-        usage::{Meter, Usage},
-    },
-};
+use crate::{daemon::Daemon, limits};
 
 /// What is wrong with a cluster now.
 #[derive(Debug)]
@@ -65,7 +62,7 @@ async fn usage(daemon: &Daemon, cluster: &Cluster) -> Usage {
 /// Samples each node until it answers, or has missed enough samples to be a problem.
 async fn load(daemon: &Daemon, nodes: &[String]) -> Usage {
     let (mut meter, mut usage, mut silent) = (Meter::default(), Usage::default(), nodes.to_vec());
-    for _ in 0..limits::SAMPLE_MISSES {
+    for _ in 0..rcon_health::limits::SAMPLE_MISSES {
         let round = meter.measure(sample_nodes(daemon, silent, v1::SampleRequest::default()).await).nodes;
         silent = round.iter().filter(|(_, load)| load.misses > 0).map(|(node, _)| node.clone()).collect();
         usage.nodes.extend(round);

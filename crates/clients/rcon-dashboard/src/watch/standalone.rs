@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt, stream};
+use rcon_health::standalone::Standalone;
 use tokio::time::{Instant, sleep};
 
-use crate::{daemon::Daemon, hub::Hub, limits, model::standalone::Standalone};
+use crate::{daemon::Daemon, hub::Hub, limits};
 
 pub async fn run(hub: &Hub) {
     let (mut asked, mut due) = (Vec::new(), Instant::now());

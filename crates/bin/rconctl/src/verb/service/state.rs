@@ -1,6 +1,6 @@
 //! Reads what the states of services depend on. The dashboard's model decides them.
 
-use rcon_dashboard::{ServiceLists, ServiceState};
+use rcon_health::state::{ServiceLists, ServiceState};
 use rcon_proto::v1;
 use rcon_types::FailureKind;
 
