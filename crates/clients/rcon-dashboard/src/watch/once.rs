@@ -13,7 +13,7 @@ use rcon_rpc::Channel;
 use rcon_types::{Failure, FailureKind};
 
 use super::{cluster, last_lines, sample_nodes, standalone};
-use crate::{daemon::Daemon, limits};
+use crate::daemon::Daemon;
 
 /// What is wrong with a cluster now.
 #[derive(Debug)]

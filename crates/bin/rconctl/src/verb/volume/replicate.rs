@@ -15,8 +15,10 @@ use crate::{
     archive::meanwhile,
     connect::Agent,
     report::{ExitCode, Outcome},
-    verb::service::client::call,
-    verb::service::wait::{Poller, interruptible},
+    verb::service::{
+        client::call,
+        wait::{Poller, interruptible},
+    },
 };
 
 /// Example: rconctl volume replicate --size 20G data
