@@ -85,6 +85,10 @@ pub struct Plan {
     pub is_partial: bool,
     /// The hosts that are managers afterwards.
     pub managers: Vec<usize>,
+    /// The members that get another version.
+    pub upgrades: Vec<usize>,
+    /// Whether only some managers have this release before the stages. Such a cluster refuses new networks and settings.
+    pub is_half_upgraded: bool,
     /// What the user should know, although it stops nothing.
     pub warnings: Vec<String>,
 }

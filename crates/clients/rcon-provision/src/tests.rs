@@ -226,6 +226,51 @@ fn an_upgrade_names_the_older_nodes_that_it_leaves_out() {
     }
 }
 
+/// A cluster that runs `version`, and a request for this release.
+fn before_this_release(count: u8, version: &str) -> World {
+    let mut world = World::running(count, version);
+    world.request.package.version = Version::parse("0.4.0+9.g1234567").unwrap();
+    world
+}
+
+#[test]
+fn a_cluster_with_a_node_from_before_the_previous_release_is_not_upgraded() {
+    let mut world = before_this_release(4, "0.3.0+5.ged94cfb");
+    world.hosts.pop();
+    world.node("h4").version = "0.2.0+3.g0265ab6".into();
+    world.assert_refused("older than 0.3.0 on h4\n  hint: first upgrade all hosts to 0.3.0");
+
+    let mut stopped = before_this_release(3, "0.2.0");
+    stopped.hosts.iter_mut().for_each(|host| host.daemon = None);
+    stopped.has_quorum = false;
+    stopped.assert_refused("older than 0.3.0 on h1");
+}
+
+#[test]
+fn an_old_node_is_upgraded_if_it_is_alone_or_to_the_previous_release_or_after_the_managers() {
+    assert_eq!(before_this_release(1, "0.1.0").stages(), ["h1 upgrade wait"]);
+
+    let mut world = before_this_release(2, "0.2.0");
+    let this_release = std::mem::replace(&mut world.request.package.version, Version::parse("0.3.0+5.ged94cfb").unwrap());
+    assert_eq!(world.stages(), ["h2 upgrade wait", "h1 upgrade wait"]);
+
+    world.request.package.version = this_release.clone();
+    world.apply(0, Action::Install { kind: Installation::Deb, version: this_release, replaces: None });
+    assert_eq!(world.stages(), ["h2 upgrade wait"]);
+}
+
+#[test]
+fn a_plan_knows_the_hosts_that_are_left_and_whether_the_managers_differ() {
+    let mut world = before_this_release(4, "0.3.0");
+    for (left, is_half_upgraded) in [(&[0, 1, 2, 3][..], false), (&[0, 1, 2], false), (&[0, 2], true), (&[0], true), (&[], false)] {
+        let plan = world.plan().unwrap();
+        assert_eq!((&plan.upgrades[..], plan.is_half_upgraded), (left, is_half_upgraded));
+        if let Some((at, upgrade)) = world.actions().into_iter().next() {
+            world.apply(at, upgrade);
+        }
+    }
+}
+
 #[test]
 fn an_upgrade_does_not_pass_the_host_at_which_it_failed() {
     let mut world = World::running(3, OLD);

@@ -53,13 +53,18 @@ pub fn plan(request: &Request, hosts: &[Host], cluster: Result<&Cluster, &Failur
     if !refusals.is_empty() {
         return Err(refusals);
     }
+    if let Some(refusal) = software::skipped_release(request, hosts, known) {
+        return Err(vec![refusal]);
+    }
+    let upgrades = members(hosts).filter(|(_, host)| software::is_upgraded(request.package_for(host), host)).map(|(at, _)| at).collect();
     if let (true, Err(failure)) = (exists, cluster) {
-        return revive(request, hosts, failure).map_err(|failure| vec![failure]);
+        return revive(request, hosts, failure).map(|plan| Plan { upgrades, ..plan }).map_err(|failure| vec![failure]);
     }
     let topology = Topology::new(request, hosts, known);
     let roles = Roles::choose(&topology).map_err(|failure| vec![failure])?;
     addresses::check(&topology, &roles.managers).map_err(|failure| vec![failure])?;
-    let mut plan = Plan { managers: roles.managers.clone(), ..Plan::default() };
+    let is_half_upgraded = known.is_some_and(software::is_half_upgraded);
+    let mut plan = Plan { managers: roles.managers.clone(), upgrades, is_half_upgraded, ..Plan::default() };
     plan.warnings
         .extend(hosts.iter().filter_map(|host| software::newer_than(request.package_for(host), host)).chain(roles.warning.clone()));
     let firewalls = Missing::find(&topology, &roles.managers);
@@ -67,7 +72,7 @@ pub fn plan(request: &Request, hosts: &[Host], cluster: Result<&Cluster, &Failur
     plan.warnings.extend(addresses::warnings(&topology));
     if let Some(cluster) = known {
         plan.warnings.extend(absent_manager_warnings(hosts, cluster));
-        plan.warnings.extend(older_nodes_warning(&request.package, hosts, cluster));
+        plan.warnings.extend(software::older_nodes_warning(&request.package, hosts, cluster));
         // Before any member is waited for: its firewall may be why it is not ready.
         plan.together(members(hosts).map(|(at, _)| (at, firewalls.actions(at))));
         repair_members(&mut plan, request, hosts, cluster);
@@ -161,14 +166,6 @@ fn absent_manager_warnings(hosts: &[Host], cluster: &Cluster) -> Vec<String> {
         )
     };
     absent.map(warning).collect()
-}
-
-fn older_nodes_warning(package: &Package, hosts: &[Host], cluster: &Cluster) -> Option<String> {
-    const NAMED_NODES: usize = 8;
-    let is_older = |node: &&Node| crate::Version::parse(&node.version).is_some_and(|version| version.compare(&package.version).is_lt());
-    let older = cluster.nodes.iter().filter(is_older).filter(|node| !is_named(hosts, node));
-    let names = rcon_types::list::abridged(&Vec::from_iter(older.map(|node| node.hostname.as_str())), NAMED_NODES);
-    (!names.is_empty()).then(|| format!("rcon stays older than {} on {names}; to upgrade a host, name it in this command", package.version))
 }
 
 fn is_named(hosts: &[Host], node: &Node) -> bool {

@@ -54,6 +54,7 @@ impl<'a> Executor<'a> {
 
     /// Stops after the first stage in which a host has failed. The other hosts of that stage finish their work.
     pub async fn run(mut self, plan: &Plan, hosts: &[Host]) -> Result<(), Vec<Failure>> {
+        self.progress.expect_upgrades(&plan.upgrades);
         let actions = || plan.stages.iter().flatten().flat_map(|(at, actions)| actions.iter().map(move |action| (&hosts[*at], action)));
         for (at, actions) in plan.stages.iter().flatten() {
             if actions.iter().any(|action| matches!(action, Action::Install { .. })) {
@@ -83,6 +84,9 @@ impl<'a> Executor<'a> {
                 let hint = failure.hint.clone().unwrap_or_else(|| AGAIN.to_owned());
                 return Err(failure.during(format!("{}: could not {action}", self.sessions[at].name())).hint(hint));
             }
+        }
+        if actions.iter().any(|action| matches!(action, Action::Install { .. } | Action::Restart)) {
+            self.progress.upgraded(at);
         }
         self.progress.set_briefly(at, "waiting");
         Ok(())

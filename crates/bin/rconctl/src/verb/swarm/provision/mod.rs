@@ -149,8 +149,14 @@ impl Provisioning<'_> {
         warnings(&tested.warnings);
         tested.failure.map_or(Ok(()), Err)?;
         Box::pin(context::verify(&context)).await?;
-        Box::pin(backups::turn_on(&self.managers(&now.plan))).await?;
-        let state = if has_steps { "The cluster is ready" } else { "The cluster is up to date" };
+        if !now.plan.is_half_upgraded {
+            Box::pin(backups::turn_on(&self.managers(&now.plan))).await?;
+        }
+        let state = match (now.plan.is_half_upgraded, has_steps) {
+            (true, _) => "These hosts are ready, but other managers are left to upgrade",
+            (false, true) => "The cluster is ready",
+            (false, false) => "The cluster is up to date",
+        };
         line(format_args!("{state}. The current context is `{}` ({}).", context.name, context.host))
     }
 
@@ -206,6 +212,11 @@ impl Provisioning<'_> {
 
     async fn test_traffic(&self, Survey { hosts, cluster, plan }: &mut Survey) -> Result<rcon_provision::Outcome, Failure> {
         if hosts.len() == 1 {
+            return Ok(rcon_provision::Outcome::default());
+        }
+        if plan.is_half_upgraded {
+            self.progress
+                .note("the traffic was not tested: the cluster accepts no new networks or services until all managers are upgraded");
             return Ok(rcon_provision::Outcome::default());
         }
         self.show_briefly("test the traffic to the other hosts");

@@ -2,7 +2,7 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{IsTerminal, stdout},
 };
 
@@ -20,12 +20,15 @@ pub struct Progress {
     screen: RefCell<Screen>,
     /// The hosts that each warning is about.
     warnings: RefCell<BTreeMap<String, Vec<usize>>>,
+    /// The hosts whose upgrade is not finished.
+    left: RefCell<BTreeSet<usize>>,
 }
 
 impl Progress {
     /// Shows nothing until a host has a state.
     pub fn new(names: Vec<String>) -> Self {
-        Self { states: RefCell::new(vec![String::new(); names.len()]), names, screen: RefCell::default(), warnings: RefCell::default() }
+        let states = RefCell::new(vec![String::new(); names.len()]);
+        Self { names, states, screen: RefCell::default(), warnings: RefCell::default(), left: RefCell::default() }
     }
 
     /// Shows what a host does now.
@@ -54,12 +57,27 @@ impl Progress {
         self.warnings.borrow_mut().entry(text.to_owned()).or_default();
     }
 
-    /// Prints the warnings.
+    /// Sets the hosts that are to be upgraded.
+    pub fn expect_upgrades(&self, hosts: &[usize]) {
+        self.left.replace(hosts.iter().copied().collect());
+    }
+
+    /// Records that a host runs the new version.
+    pub fn upgraded(&self, host: usize) {
+        self.left.borrow_mut().remove(&host);
+    }
+
+    /// Prints the warnings, and the hosts that an upgrade has left.
     pub fn finish(&self) {
         for (text, mut hosts) in self.warnings.take() {
             hosts.sort_unstable();
             let names: Vec<&str> = hosts.into_iter().map(|host| self.names[host].as_str()).collect();
             warnings(&[if names.is_empty() { text } else { format!("{}: {text}", names.join(", ")) }]);
+        }
+        let left: Vec<&str> = self.left.take().into_iter().map(|host| self.names[host].as_str()).collect();
+        if !left.is_empty() {
+            let hint = "containers keep running; run the same command again to finish";
+            warnings(&[format!("the upgrade is not finished; these hosts are left: {}\n  hint: {hint}", left.join(", "))]);
         }
     }
 }
