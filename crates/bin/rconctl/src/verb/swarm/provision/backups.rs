@@ -24,14 +24,9 @@ pub async fn before_upgrade(managers: &Managers<'_>, plan: &Plan, hosts: &[Host]
         return Ok(());
     }
     let hint = "correct that and run the command again, or turn backups off with `rconctl swarm update --backup-key ''`";
-    match managers.ask(async |agent| request(agent, None).await).await {
-        Ok(status) if status.error.is_empty() => {}
-        Ok(status) => progress.note(&status.error),
-        // The upgraded managers may refuse the request until the others are upgraded too.
-        Err(failure) if plan.is_half_upgraded => {
-            progress.note(&format!("no backup was made before the rest of the upgrade: {}", failure.message))
-        }
-        Err(failure) => return Err(failure.hint(hint)),
+    let status = managers.ask(async |agent| request(agent, None).await).await.map_err(|failure| failure.hint(hint))?;
+    if !status.error.is_empty() {
+        progress.note(&status.error);
     }
     Ok(())
 }
