@@ -162,7 +162,7 @@ impl Channel {
         Self { announcement: Some(Announcement::Format), ..self }
     }
 
-    /// The same connection, for calls that a daemon of another format serves too. Only for what an upgrade needs: such a daemon may
+    /// The same connection, for calls that a daemon of another format serves too. Only for an upgrade or a restore: such a daemon may
     /// ignore fields, so the calls must mean the same to the previous release.
     #[must_use]
     pub fn for_any_format(&self) -> Self {

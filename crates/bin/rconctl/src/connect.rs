@@ -50,7 +50,7 @@ impl Agent {
         Ok(Self { channel, is_forwarded: true })
     }
 
-    /// This agent, also if its daemon has another format. Only for the steps of an upgrade.
+    /// This agent, also if its daemon has another format. Only for the steps of an upgrade or a restore.
     pub fn for_any_format(&self) -> Self {
         Self { channel: self.channel.for_any_format(), ..*self }
     }

@@ -35,6 +35,8 @@ pub async fn fetch(own: &Agent, hosts: &[String], wanted: Option<&str>, keys: &[
     let mut sources = vec![("the restoring host", own.clone(), list(own).await?)];
     for host in hosts {
         let agent = Agent::new(&Endpoint::parse(&if host.contains('/') { host.clone() } else { format!("ssh://{host}") })?);
+        // The restoring host is newly installed, and may have a later release than the survivors.
+        let agent = agent.for_any_format();
         let names =
             list(&agent).await.map_err(|report| report.failure().clone().during(format!("could not list the backups of {host}")))?;
         sources.push((host.as_str(), agent, names));
