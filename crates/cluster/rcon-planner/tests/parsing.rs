@@ -20,11 +20,24 @@ fn a_schedule_finds_its_next_time() {
         ("0 0 13 * fri", datetime!(2024-01-05 0:00 UTC)),
         ("0 0 */10 * fri", datetime!(2024-03-01 0:00 UTC)),
         ("0 0 29 2 *", datetime!(2024-02-29 0:00 UTC)),
+        ("0 0 2 * */3", datetime!(2024-03-02 0:00 UTC)),
+        ("0 0 1-31 * fri", datetime!(2024-01-02 0:00 UTC)),
+        ("0 0 * * 4/3", datetime!(2024-01-04 0:00 UTC)),
+        ("0 0 * * mon/6", datetime!(2024-01-07 0:00 UTC)),
+        ("0 0 * * 0-sun", datetime!(2024-01-07 0:00 UTC)),
+        ("+0 0 13 * +5", datetime!(2024-01-05 0:00 UTC)),
+        ("*/60 * * jul/2 *", datetime!(2024-07-01 0:00 UTC)),
+        (" @Midnight\n", datetime!(2024-01-02 0:00 UTC)),
+        ("@annually", datetime!(2025-01-01 0:00 UTC)),
+        ("@monthly", datetime!(2024-02-01 0:00 UTC)),
         ("@hourly", datetime!(2024-01-01 11:00 UTC)),
         ("@weekly", datetime!(2024-01-07 0:00 UTC)),
         ("@yearly", datetime!(2025-01-01 0:00 UTC)),
     ] {
         assert_eq!(text.parse::<Schedule>().unwrap().next_after(monday), Some(milliseconds(expected)), "{text}");
+    }
+    for after_ms in [1, 59_999] {
+        assert_eq!("* * * * *".parse::<Schedule>().unwrap().next_after(monday + after_ms), Some(monday + 60_000));
     }
     assert_eq!("* * * * *".parse::<Schedule>().unwrap().next_after(u64::MAX), None);
 }
@@ -50,6 +63,8 @@ fn a_bad_specification_is_refused_with_its_flag_a_reason_and_a_hint() {
         (scheduled("@reboot"), "known shorthand"),
         (scheduled("60 * * * *"), "the minute is not a list of values, ranges and steps from 0 to 59"),
         (scheduled("*/0 * * * *"), "the minute is not"),
+        (scheduled("*/90 * * * *"), "the minute is not"),
+        (scheduled("0 * * * * *"), "it has neither five fields"),
         (scheduled("* 5-2 * * *"), "the hour is not"),
         (scheduled("* * 0 * *"), "the day of the month is not"),
         (scheduled("* * * * mon,"), "the day of the week is not"),
