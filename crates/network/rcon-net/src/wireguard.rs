@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use rcon_netplan::names;
 use rcon_packet::control::{Endpoint, Peer, Tables};
 
@@ -312,30 +313,11 @@ pub fn private_key(path: &Path) -> io::Result<[u8; 32]> {
     let text = std::str::from_utf8(&bytes).map_err(|_| malformed())?.trim();
     let decoded = match text.len() {
         _ if bytes.len() > MAX_KEY_FILE_BYTES => None,
-        64 => text.as_bytes().chunks(2).map(|pair| Some(digit(pair[0], 16)? << 4 | digit(pair[1], 16)?)).collect::<Option<Vec<u8>>>(),
-        44 => base64(text),
+        64 => hex::decode(text).ok(),
+        44 => STANDARD.decode(text).ok(),
         _ => None,
     };
     decoded.and_then(|key| key.try_into().ok()).ok_or_else(malformed)
-}
-
-fn digit(byte: u8, radix: u32) -> Option<u8> {
-    char::from(byte).to_digit(radix).and_then(|value| u8::try_from(value).ok())
-}
-
-/// 32 bytes in RFC 4648 §4's base64: 43 digits and one `=`.
-fn base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.strip_suffix('=')?;
-    let mut bits = 0_u32;
-    let mut bytes = Vec::new();
-    for (position, byte) in digits.bytes().enumerate() {
-        let value = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".iter().position(|digit| *digit == byte)?;
-        bits = (bits << 6) | u32::try_from(value).ok()?;
-        if position % 4 > 0 {
-            bytes.push(u8::try_from((bits >> (6 - 2 * (position % 4))) & 0xff).ok()?);
-        }
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]
