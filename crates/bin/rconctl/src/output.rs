@@ -16,6 +16,7 @@ use rcon_compat::{
 };
 use rcon_types::text::{escape_controls, escape_controls_json, escape_controls_multiline};
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr;
 
 use crate::{
     global_flags::{self, LogLevel},
@@ -224,10 +225,10 @@ fn aligned(headings: Vec<String>, mut rows: Vec<Vec<String>>) -> String {
     rows.insert(0, headings);
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widths: Vec<usize> =
-        (0..count).map(|i| rows.iter().filter_map(|row| row.get(i)).map(|cell| cell.chars().count()).max().unwrap_or(0)).collect();
+        (0..count).map(|i| rows.iter().filter_map(|row| row.get(i)).map(|cell| cell.width()).max().unwrap_or(0)).collect();
     let mut text = String::new();
     for row in &rows {
-        let line: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+        let line: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.width())).collect();
         text.push_str(line.join("   ").trim_end());
         text.push('\n');
     }
@@ -250,6 +251,12 @@ mod tests {
             rows_text(&format, &[Column("NAMES", "Names"), Column("ID", "ID"), Column("AT", "CreatedAt")], &[]).unwrap(),
             "NAMES   ID   AT\n"
         );
+    }
+
+    #[test]
+    fn wide_and_combining_characters_keep_columns_aligned() {
+        let rows = [json!({"Name": "日本語", "ID": "1"}), json!({"Name": "e\u{301}", "ID": "2"})];
+        assert_eq!(table(&[Column("NAME", "Name"), Column("ID", "ID")], &rows), "NAME     ID\n日本語   1\ne\u{301}        2\n");
     }
 
     #[test]
