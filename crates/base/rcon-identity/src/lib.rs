@@ -6,6 +6,7 @@
 //!
 //! No sockets and no gRPC here (`rcon-rpc` has both), and no private key ever leaves through a `Debug`.
 
+mod any_certificate;
 mod atomic_file;
 pub mod authority;
 mod base36;
@@ -25,6 +26,7 @@ mod verifier;
 #[cfg(test)]
 mod handshake_tests;
 
+pub use any_certificate::AnyCertificate;
 pub use authority::{CertificateAuthority, DEFAULT_CERTIFICATE_LIFE, MINIMUM_CERTIFICATE_LIFE, Subject};
 pub use certificate::{CertificateChain, PeerIdentity, RootBundle};
 pub use credentials::Credentials;

@@ -105,7 +105,7 @@ impl HttpClient for Http {
 
 /// TLS on ring.
 pub(crate) fn tls(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
-    let provider = Arc::new(crypto_provider());
+    let provider = Arc::new(rcon_identity::crypto_provider());
     let tls = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(tls.with_root_certificates(roots).with_no_client_auth())
 }
@@ -145,11 +145,6 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         let now = headers.get(DATE).and_then(|now| date(now.to_str().ok()?)).unwrap_or_else(OffsetDateTime::now_utc);
         Some(Duration::try_from(date(value)? - now).unwrap_or_default())
     })
-}
-
-#[expect(deprecated, reason = "ring has no post-quantum key exchange, but it is the one cryptography library that rcon links")]
-pub(crate) fn crypto_provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
 }
 
 #[cfg(test)]

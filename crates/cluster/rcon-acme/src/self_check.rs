@@ -1,7 +1,5 @@
 //! Fetches a challenge by a host's public name, as the CA would. [`crate::verdict`] judges the answers.
 
-mod any_certificate;
-
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
@@ -10,11 +8,11 @@ use std::{
 
 use futures::future::join_all;
 use hyper::header::LOCATION;
+use rcon_identity::AnyCertificate;
 use reqwest::{Response, Url};
 use rustls::RootCertStore;
 use tokio::{net::lookup_host, time::timeout};
 
-use self::any_certificate::AnyCertificate;
 use crate::{
     error::root_cause,
     http,
@@ -113,6 +111,7 @@ async fn remote_addresses(name: &str, port: u16) -> Result<Vec<SocketAddr>, Stri
 
 async fn get(url: &Url, addresses: &[SocketAddr]) -> Result<Response, String> {
     let mut tls = http::tls(RootCertStore::empty()).map_err(|error| error.to_string())?;
+    // After a redirect to HTTPS a CA accepts any certificate, since the name may have none yet. So does this check, which sends no secret.
     tls.dangerous().set_certificate_verifier(Arc::new(AnyCertificate));
     let builder = http::builder(tls).no_proxy().connect_timeout(SELF_CHECK.0);
     let client = builder.resolve_to_addrs(url.host_str().unwrap_or_default(), addresses).build().map_err(|error| root_cause(&error))?;

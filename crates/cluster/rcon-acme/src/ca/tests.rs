@@ -28,7 +28,7 @@ type Orders = Arc<Mutex<Vec<Value>>>;
 async fn start() -> (v1::IngressSettings, Orders) {
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());
-    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(crate::http::crypto_provider()));
+    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rcon_identity::crypto_provider()));
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let acceptor = TlsAcceptor::from(Arc::new(tls.with_single_cert(vec![identity.cert.der().clone()], key.into()).unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,4 +1,4 @@
-//! After a redirect to HTTPS a CA accepts any certificate, since the name may have none yet. So does the self-check, which sends no secret.
+//! TLS to a server that is not authenticated.
 
 use rustls::{
     DigitallySignedStruct, Error, SignatureScheme,
@@ -6,8 +6,11 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 
+/// Accepts every server. Never for a connection between nodes.
+///
+/// It checks no signature either: one by an unknown key proves nothing, and checking it would refuse X.509 v1 certificates.
 #[derive(Debug)]
-pub(super) struct AnyCertificate;
+pub struct AnyCertificate;
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
@@ -40,6 +43,9 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        crate::http::crypto_provider().signature_verification_algorithms.supported_schemes()
+        let mut schemes = crate::crypto_provider().signature_verification_algorithms.supported_schemes();
+        // ring lacks it, but no signature is checked.
+        schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
+        schemes
     }
 }
