@@ -7,6 +7,7 @@ pub mod api_socket;
 mod backoff;
 pub mod boolean;
 pub mod cluster;
+pub mod csv;
 pub mod device;
 pub mod difference;
 pub mod duration;

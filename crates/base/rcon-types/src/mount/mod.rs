@@ -3,7 +3,6 @@
 //! Text comes in ([`Mount::from_volume_flag`] for `-v`, [`Mount::from_mount_flag`] for `--mount`, [`Mount::from_tmpfs_flag`] for
 //! `--tmpfs`), a [`Mount`] or a [`MountError`] in Docker's words goes out. Whether a source exists is not known here.
 
-mod fields;
 mod mount_flag;
 mod path;
 mod tmpfs;

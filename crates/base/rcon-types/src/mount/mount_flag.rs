@@ -1,9 +1,9 @@
 //! `--mount type=…,source=…,target=…`.
 
 use super::{
-    BindMount, Mount, MountError, MountSource, Propagation, Recursion, TmpfsMount, VolumeMount, clean_target, fields, tmpfs::tmpfs_options,
+    BindMount, Mount, MountError, MountSource, Propagation, Recursion, TmpfsMount, VolumeMount, clean_target, tmpfs::tmpfs_options,
 };
-use crate::ByteSize;
+use crate::{ByteSize, csv};
 
 /// What the fields say, before it is known what they are of.
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl Mount {
     /// When a field is unknown or malformed, the target is missing, or options of several kinds are mixed.
     pub fn from_mount_flag(text: &str) -> Result<Self, MountError> {
         let mut fields = Fields::default();
-        for field in fields::split(text).ok_or_else(|| MountError::Specification(text.to_owned()))? {
+        for field in csv::fields(text).ok_or_else(|| MountError::Specification(text.to_owned()))? {
             fields.take(&field)?;
         }
         let target = clean_target(fields.target.as_deref().ok_or(MountError::Missing("target"))?)?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::v1;
 use rcon_types::{
-    Failure,
+    Failure, csv,
     device::{DeviceRequest, split_name},
 };
 use serde::{Deserialize, Serialize};
@@ -76,7 +76,7 @@ pub fn gpus(text: &str) -> Result<v1::DeviceRequest, Failure> {
     };
     let list = |value: &str| value.split(',').map(str::to_owned).collect::<Vec<_>>();
     let (mut request, mut capabilities, mut seen) = (DeviceRequest::default(), Vec::new(), BTreeSet::new());
-    for field in fields(text).ok_or_else(|| refuse("its quotes are not around whole fields"))? {
+    for field in csv::fields(text).ok_or_else(|| refuse("its quotes are not around whole fields"))? {
         let (key, value) = field.split_once('=').unwrap_or(("count", &field));
         if !seen.insert(key.to_owned()) {
             return Err(refuse(&format!("it has more than one {}", key.escape_debug())));
@@ -88,7 +88,7 @@ pub fn gpus(text: &str) -> Result<v1::DeviceRequest, Failure> {
             "device" => request.device_ids = list(value),
             "capabilities" => capabilities = list(value),
             "options" => {
-                let pairs = fields(value).ok_or_else(|| refuse("the quotes of its options are not around whole fields"))?;
+                let pairs = csv::fields(value).ok_or_else(|| refuse("the quotes of its options are not around whole fields"))?;
                 let pairs = pairs.iter().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
                 request.options = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
             }
@@ -102,32 +102,6 @@ pub fn gpus(text: &str) -> Result<v1::DeviceRequest, Failure> {
     request.capabilities = vec![capabilities];
     request.check().map_err(|reason| refuse(&reason))?;
     Ok(request.into())
-}
-
-/// The fields of a line of CSV, in which `""` within quotes is a quote.
-fn fields(mut rest: &str) -> Option<Vec<String>> {
-    let mut fields = Vec::new();
-    loop {
-        let mut field = String::new();
-        if rest.starts_with('"') {
-            let mut pieces = Vec::new();
-            while let Some(quoted) = rest.strip_prefix('"') {
-                let (piece, after) = quoted.split_once('"')?;
-                pieces.push(piece);
-                rest = after;
-            }
-            field.push_str(&pieces.join("\""));
-        } else {
-            let (plain, after) = rest.split_at(rest.find([',', '"']).unwrap_or(rest.len()));
-            field.push_str(plain);
-            rest = after;
-        }
-        fields.push(field);
-        if rest.is_empty() {
-            return Some(fields);
-        }
-        rest = rest.strip_prefix(',')?;
-    }
 }
 
 #[cfg(test)]

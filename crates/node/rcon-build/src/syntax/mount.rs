@@ -3,7 +3,7 @@
 //! Any value but `from` may have variables, even the type, so the options are checked when the step is planned.
 
 use rcon_expand::Expander;
-use rcon_types::{ByteSize, boolean};
+use rcon_types::{ByteSize, boolean, csv};
 
 use super::SyntaxError;
 
@@ -91,7 +91,7 @@ pub enum Sharing {
 
 impl MountFlag {
     pub(super) fn parse(text: &str) -> Result<Self, SyntaxError> {
-        let fields = csv_fields(text).ok_or_else(|| {
+        let fields = csv::fields(text).ok_or_else(|| {
             SyntaxError::new(format!("failed to parse csv mounts: {text:?}")).hint("write options such as type=cache,target=/root/.cache")
         })?;
         let mut flag = Self { from: None, options: Vec::new() };
@@ -185,20 +185,6 @@ fn choice<T: Copy>(what: &str, word: &str, choices: &[(&str, T)]) -> Result<T, S
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
         SyntaxError::unknown(&format!("unsupported {what} {word:?}"), word, &names).hint(format!("use one of {}", names.join(", ")))
     })
-}
-
-/// The fields of one CSV record (RFC 4180). Returns `None` for a misplaced quote.
-fn csv_fields(text: &str) -> Option<Vec<String>> {
-    let mut is_quoted = false;
-    let fields = text.split(|character: char| {
-        is_quoted ^= character == '"';
-        character == ',' && !is_quoted
-    });
-    let unquote = |field: &str| match field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(inner) => inner.split("\"\"").all(|piece| !piece.contains('"')).then(|| inner.replace("\"\"", "\"")),
-        None => (!field.contains('"')).then(|| field.to_owned()),
-    };
-    fields.map(unquote).collect()
 }
 
 #[cfg(test)]
