@@ -28,7 +28,7 @@ impl FromStr for Schedule {
 
     fn from_str(text: &str) -> Result<Self, ScheduleError> {
         let cron = match text.split_ascii_whitespace().take(6).collect::<Vec<_>>()[..] {
-            [shorthand] if shorthand.trim().starts_with('@') && !shorthand.trim().contains(char::is_whitespace) => shorthand.parse().ok(),
+            [shorthand] if shorthand.trim().starts_with('@') => shorthand.parse().ok(),
             [minutes, hours, days, months, weekdays] => {
                 let lists = [minutes, hours, days, months, weekdays].into_iter().enumerate();
                 let lists = lists.map(|(position, list)| field(position, list)).collect::<Result<Vec<_>, _>>()?;
