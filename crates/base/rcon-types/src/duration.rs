@@ -25,3 +25,25 @@ pub fn duration_ms(text: &str) -> Option<u64> {
     }
     (!text.is_empty()).then_some(total)
 }
+
+/// A duration as Go prints it: `500ms`, `1.5s`, `1m30s`, `2h0m0s`.
+#[must_use]
+pub fn duration_text(ms: u64) -> String {
+    let seconds = (ms % 60_000) as f64 / 1000.0;
+    match (ms / 3_600_000, ms / 60_000 % 60) {
+        _ if (1..1000).contains(&ms) => format!("{ms}ms"),
+        (0, 0) => format!("{seconds}s"),
+        (0, minutes) => format!("{minutes}m{seconds}s"),
+        (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_printed_as_in_go() {
+        assert_eq!([0, 500, 1500, 90_000, 7_200_000].map(duration_text), ["0s", "500ms", "1.5s", "1m30s", "2h0m0s"]);
+    }
+}

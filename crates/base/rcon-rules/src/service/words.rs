@@ -94,15 +94,3 @@ pub const fn update_state(state: UpdateState) -> &'static str {
         UpdateState::RollbackCompleted => "rollback_completed",
     }
 }
-
-/// A duration as Go prints it: `500ms`, `1.5s`, `1m30s`, `2h0m0s`.
-#[must_use]
-pub fn duration(ms: u64) -> String {
-    let seconds = (ms % 60_000) as f64 / 1000.0;
-    match (ms / 3_600_000, ms / 60_000 % 60) {
-        _ if (1..1000).contains(&ms) => format!("{ms}ms"),
-        (0, 0) => format!("{seconds}s"),
-        (0, minutes) => format!("{minutes}m{seconds}s"),
-        (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
-    }
-}

@@ -1,7 +1,7 @@
 //! `service inspect --pretty`, in Docker's layout.
 
 use rcon_proto::{services::DEFAULT_UPDATE_DEADLINE_MS, v1};
-use rcon_types::{ByteSize, policy::format_list};
+use rcon_types::{ByteSize, duration::duration_text, policy::format_list};
 use serde_json::Value;
 
 use super::{service_object, spec::nanos, words};
@@ -231,5 +231,5 @@ fn text(value: &Value) -> String {
 }
 
 fn duration(nanos: &Value) -> Value {
-    words::duration(nanos.as_u64().unwrap_or(0) / 1_000_000).into()
+    duration_text(nanos.as_u64().unwrap_or(0) / 1_000_000).into()
 }

@@ -139,11 +139,6 @@ fn control_characters_are_escaped_in_text_for_people() {
 }
 
 #[test]
-fn durations_are_printed_as_in_go() {
-    assert_eq!([0, 500, 1500, 90_000, 7_200_000].map(words::duration), ["0s", "500ms", "1.5s", "1m30s", "2h0m0s"]);
-}
-
-#[test]
 fn the_row_of_an_unfinished_task_says_that_its_node_is_down() {
     let mut view = failed_task("");
     view.set_node_state(v1::NodeState::Down);

@@ -1,7 +1,7 @@
 //! Checks a scalar, and writes it as `docker stack config` does. With or without quotes it means the same, except for a file mode.
 
 use rcon_compat::when::setting_ms;
-use rcon_types::ByteSize;
+use rcon_types::{ByteSize, duration::duration_text};
 
 use crate::{
     Problem,
@@ -83,17 +83,6 @@ pub fn is_decimal(node: &Node, text: &str) -> bool {
 
 fn bytes(node: &Node, text: &str) -> Result<u64, Problem> {
     text.parse::<ByteSize>().map(|size| size.0).map_err(|_| wrong(node, text, "a size", "write one such as 4096, 512m or 1.5g"))
-}
-
-/// As Go prints a duration: `500ms`, `1.5s`, `1m0s`, `1h0m0s`.
-fn duration_text(ms: u64) -> String {
-    let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, (ms % 60_000) as f64 / 1e3);
-    match ms {
-        1..1_000 => format!("{ms}ms"),
-        0 | 1_000..60_000 => format!("{seconds}s"),
-        60_000..3_600_000 => format!("{minutes}m{seconds}s"),
-        _ => format!("{hours}h{minutes}m{seconds}s"),
-    }
 }
 
 fn literal(value: impl ToString) -> Value {

@@ -2,8 +2,8 @@
 
 use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
 
-use rcon_rules::{service::words, text::quoted};
-use rcon_types::Failure;
+use rcon_rules::text::quoted;
+use rcon_types::{Failure, duration::duration_text};
 
 use super::builder::StageBuilder;
 use crate::{
@@ -82,7 +82,7 @@ impl StageBuilder<'_, '_> {
         let [interval, timeout, start_period, start_interval] = durations.map(|span| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX));
         self.defaults_mut().healthcheck =
             Some(Healthcheck { test: check.test.clone(), interval, timeout, start_period, start_interval, retries: check.retries.into() });
-        let text = |span: Duration| quoted(&words::duration(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)));
+        let text = |span: Duration| quoted(&duration_text(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)));
         format!("HEALTHCHECK &{{{} {} '{}'}}", quoted_list(&check.test), durations.map(text).join(" "), go_character(check.retries))
     }
 
