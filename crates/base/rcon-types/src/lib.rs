@@ -28,6 +28,7 @@ pub mod network_options;
 pub mod policy;
 pub mod port;
 pub mod port_forward;
+pub mod prometheus;
 pub mod registry;
 pub mod size;
 pub mod ssh;

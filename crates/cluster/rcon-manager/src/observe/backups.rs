@@ -1,8 +1,7 @@
 //! The metrics of automatic backups. Pure.
 
 use rcon_proto::v1;
-
-use super::metrics::metric;
+use rcon_types::prometheus::metric;
 
 /// The metrics of a cluster that has them turned on.
 pub fn text(status: &v1::BackupStatus) -> String {

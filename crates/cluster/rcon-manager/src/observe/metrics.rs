@@ -1,13 +1,13 @@
 //! The metrics of services, in Prometheus' text format. Pure. Counters start at 0 with the manager.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::{Display, Write},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::v1::{self, TaskState};
 use rcon_state::{ObjectKey, State};
-use rcon_types::ServiceId;
+use rcon_types::{
+    ServiceId,
+    prometheus::{labels, metric},
+};
 
 /// What has happened to tasks since this manager started.
 #[derive(Debug, Clone, Default)]
@@ -71,12 +71,11 @@ impl Counters {
             ("counter", "service_task_restarts_total", "Restarts of tasks that exited on their own.", |_, counted| counted.restarts),
             ("counter", "service_task_failures_total", "Tasks that failed or were rejected.", |_, counted| counted.failures),
         ];
-        // The name of a service has no character that needs escaping.
-        let labels: Vec<String> = services.iter().map(|(name, ..)| format!("{{service=\"{name}\"}}")).collect();
+        let labels: Vec<String> = services.iter().map(|(name, ..)| labels(&[("service", *name)])).collect();
         let mut text = String::new();
         for (kind, name, help, value) in per_service {
             let values = services.iter().map(|(_, view, counted)| value(view, *counted));
-            metric(&mut text, kind, name, help, labels.iter().map(String::as_str).zip(values));
+            metric(&mut text, kind, name, help, labels.iter().zip(values));
         }
         metric(&mut text, "gauge", "pending_tasks", "Pending tasks, which wait for a node.", [("", pending)]);
         let seconds = format!("{}.{:03}", self.scheduling_ms / 1_000, self.scheduling_ms % 1_000);
@@ -93,21 +92,6 @@ pub fn sample_metrics() -> String {
         + &super::backups::text(&v1::BackupStatus::default())
         + &super::routes::sample()
         + &super::standbys::sample()
-}
-
-/// Each sample is what follows the name, and a value.
-pub(super) fn metric<'a>(
-    text: &mut String,
-    kind: &str,
-    name: &str,
-    help: &str,
-    samples: impl IntoIterator<Item = (&'a str, impl Display)>,
-) {
-    // Writing to a String cannot fail.
-    let _ = writeln!(text, "# HELP rcon_{name} {help}\n# TYPE rcon_{name} {kind}");
-    for (suffix, value) in samples {
-        let _ = writeln!(text, "rcon_{name}{suffix} {value}");
-    }
 }
 
 #[cfg(test)]

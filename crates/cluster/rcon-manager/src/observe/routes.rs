@@ -1,15 +1,13 @@
 //! The metrics of routes and certificates, in Prometheus' text format. Pure.
 
 use rcon_proto::v1;
-
-use super::metrics::metric;
+use rcon_types::prometheus::{self, metric};
 
 pub(super) fn text(routes: &[v1::RouteView], certificates: &[v1::CertificateView]) -> String {
     let mut text = String::new();
     let route_labels = |view: &v1::RouteView| {
         let route = view.route.clone().unwrap_or_default();
-        let path = route.path.replace('\\', "\\\\").replace('"', "\\\"");
-        format!("{{host=\"{}\",path=\"{path}\",service=\"{}\"}}", route.host, view.service_name)
+        prometheus::labels(&[("host", &route.host), ("path", &route.path), ("service", &view.service_name)])
     };
     let labels: Vec<String> = routes.iter().map(route_labels).collect();
     let samples = || labels.iter().map(String::as_str).zip(routes);
@@ -19,7 +17,8 @@ pub(super) fn text(routes: &[v1::RouteView], certificates: &[v1::CertificateView
     metric(&mut text, "gauge", "route_problem", "1 while `rconctl route ls` shows an error for a route.", problems);
 
     let statuses: Vec<_> = certificates.iter().map(|view| (view.status.clone().unwrap_or_default(), view.source().word())).collect();
-    let labels: Vec<String> = statuses.iter().map(|(status, source)| format!("{{name=\"{}\",source=\"{source}\"}}", status.name)).collect();
+    let labels: Vec<String> =
+        statuses.iter().map(|(status, source)| prometheus::labels(&[("name", &status.name), ("source", source)])).collect();
     let samples = || labels.iter().map(String::as_str).zip(statuses.iter().map(|(status, _)| status));
     let expiries = samples().filter(|(_, status)| status.not_after_ms > 0).map(|(labels, status)| (labels, status.not_after_ms / 1_000));
     metric(&mut text, "gauge", "route_certificate_expiry_timestamp_seconds", "When a certificate for routes expires.", expiries);

@@ -1,8 +1,7 @@
 //! The metrics of volumes with a standby. Pure.
 
 use rcon_proto::v1;
-
-use super::metrics::metric;
+use rcon_types::prometheus::{self, metric};
 
 /// Only the leader has views to pass.
 pub fn text(views: &[v1::ReplicationView]) -> String {
@@ -14,9 +13,8 @@ pub fn text(views: &[v1::ReplicationView]) -> String {
             Some(u64::from(view.problem.is_empty() && view.lag_ms.is_some()))
         }),
     ];
-    // Neither a volume's name nor a node's name in a view has a character that needs escaping.
     let volumes = views.iter().flat_map(|view| view.volumes.iter().map(move |name| (name, view)));
-    let rows: Vec<_> = volumes.map(|(name, view)| (format!("{{volume=\"{name}\",primary=\"{}\"}}", view.primary), view)).collect();
+    let rows: Vec<_> = volumes.map(|(name, view)| (prometheus::labels(&[("volume", name), ("primary", &view.primary)]), view)).collect();
     let mut text = String::new();
     for (name, help, value) in gauges {
         let samples = rows.iter().filter_map(|(labels, view)| Some((labels.as_str(), value(view)?)));

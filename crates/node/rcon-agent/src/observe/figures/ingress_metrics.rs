@@ -1,12 +1,9 @@
 //! The metrics of the proxy for routes. Pure.
 
-use std::fmt::Write;
-
 use rcon_ingress::control::{DURATION_BOUNDS, Port, RouteStatus, Status};
+use rcon_types::prometheus::labels;
 
-use super::page::{Page, labels, number};
-
-const DURATION: &str = "rcon_ingress_response_duration_seconds";
+use super::page::{Page, number};
 
 /// The metrics of an ingress node. If its proxy does not answer, pass the default: both ports then show as closed.
 pub(super) fn text(status: &Status) -> String {
@@ -43,19 +40,15 @@ pub(super) fn sample() -> Status {
 }
 
 fn durations(page: &mut Page, routes: &[RouteStatus]) {
-    if routes.is_empty() {
-        return;
-    }
-    let _ = writeln!(page.0, "# HELP {DURATION} Time from a request's head to its response's head.\n# TYPE {DURATION} histogram");
+    let mut samples = Vec::new();
     for route in routes {
         let total: u64 = route.responses.iter().sum();
         let buckets = DURATION_BOUNDS.iter().map(f64::to_string).zip(route.durations).chain([("+Inf".to_owned(), total)]);
-        for (bound, count) in buckets {
-            let _ = writeln!(page.0, "{DURATION}_bucket{} {count}", of_route(route, Some(("le", &bound))));
-        }
+        samples.extend(buckets.map(|(bound, count)| (format!("_bucket{}", of_route(route, Some(("le", &bound)))), number(count))));
         let own = of_route(route, None);
-        let _ = writeln!(page.0, "{DURATION}_sum{own} {}\n{DURATION}_count{own} {total}", route.duration_seconds);
+        samples.extend([(format!("_sum{own}"), route.duration_seconds), (format!("_count{own}"), number(total))]);
     }
+    page.metric("histogram", "ingress_response_duration_seconds", "Time from a request's head to its response's head.", samples);
 }
 
 fn of_route(route: &RouteStatus, further: Option<(&str, &str)>) -> String {

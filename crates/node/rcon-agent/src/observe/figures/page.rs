@@ -1,9 +1,8 @@
 //! The figures as Prometheus reads them: its text format, version 0.0.4. Pure.
 
-use std::fmt::Write;
-
 use rcon_logdriver::DriverCounts;
 use rcon_proto::v1::{Counters, HostTraffic, NetworkTraffic, PeerTraffic};
+use rcon_types::prometheus::{self, labels};
 
 /// What is said of the host as a whole.
 #[derive(Debug, Clone, Copy)]
@@ -28,21 +27,10 @@ impl Page {
     /// One metric with a value for each set of labels; without any it is left out.
     pub(super) fn metric(&mut self, kind: &str, name: &str, help: &str, samples: impl IntoIterator<Item = (String, f64)>) {
         let mut samples = samples.into_iter().peekable();
-        if samples.peek().is_none() {
-            return;
-        }
-        let _ = writeln!(self.0, "# HELP rcon_{name} {help}\n# TYPE rcon_{name} {kind}");
-        for (labels, value) in samples {
-            let _ = writeln!(self.0, "rcon_{name}{labels} {value}");
+        if samples.peek().is_some() {
+            prometheus::metric(&mut self.0, kind, name, help, samples);
         }
     }
-}
-
-/// `{name="value",…}`, with what the format wants escaped.
-pub(super) fn labels(labels: &[(&str, &str)]) -> String {
-    let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let each: Vec<String> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
-    format!("{{{}}}", each.join(","))
 }
 
 /// Counters are whole numbers; beyond 2^53 the last digits do not matter.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::v1::{self, peer_path::Kind};
+use rcon_types::prometheus::labels;
 
-use super::page::{Page, labels, number};
+use super::page::{Page, number};
 
 /// Adds the metrics to a page. Those of relays appear only where relays are in use.
 pub(super) fn add(page: &mut Page, paths: &v1::HostPaths) {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use rcon_compat::denial::{List, list_name};
-use rcon_types::policy::Mode;
+use rcon_types::{policy::Mode, prometheus::labels};
 
-use super::page::{Page, labels, number};
+use super::page::{Page, number};
 use crate::observe::denials::Series;
 
 /// The metrics appear with the first denial.
