@@ -33,12 +33,12 @@ mod tests {
 
     #[test]
     fn only_replicas_and_their_volumes_are_unmounted() {
-        let table = r"/dev/loop0 /a\040b btrfs rw 0 0
-/dev/sdb /a\040b/replicas ext4 rw 0 0
-/dev/loop1 /a\040b/replicas/01 btrfs rw 0 0
-/dev/loop1 /a\040b/volumes/db/_data btrfs rw 0 0
-/dev/loop1 /mnt btrfs rw 0 0
-/dev/loop2 /a\040b/volumes/own/_data btrfs rw 0 0";
+        let table = r"2 1 0:40 / /a\040b rw - btrfs /dev/loop0 rw
+3 2 8:16 / /a\040b/replicas rw - ext4 /dev/sdb rw
+4 3 0:41 / /a\040b/replicas/01 rw - btrfs /dev/loop1 rw
+5 2 0:41 /live /a\040b/volumes/db/_data rw - btrfs /dev/loop1 rw
+6 1 0:41 / /mnt rw - btrfs /dev/loop1 rw
+7 2 0:42 / /a\040b/volumes/own/_data rw - btrfs /dev/loop2 rw";
         assert_eq!(
             mount_points(&mounts::parse(table), Path::new("/a b")),
             ["/a b/volumes/db/_data", "/a b/replicas/01"].map(PathBuf::from)

@@ -31,7 +31,6 @@ mod layout;
 mod limits;
 mod lock;
 mod log;
-mod mountinfo;
 mod mounts;
 mod names;
 mod overlay;

@@ -29,17 +29,11 @@ fn locate(cgroups: &str, mounts: &str, controller: &str) -> Option<PathBuf> {
     }
 }
 
-/// Where a cgroup is mounted. mountinfo: id, parent, device, root, mount point, options, optional fields, `-`, type, source, options.
+/// Where a cgroup is mounted.
 fn mounted(mounts: &str, kind: &str, controller: &str, path: &str) -> Option<PathBuf> {
-    mounts.lines().find_map(|line| {
-        let (left, right) = line.split_once(" - ")?;
-        let mut left = left.split(' ').skip(3);
-        let (root, point) = (left.next()?, left.next()?);
-        let mut right = right.split(' ');
-        let fits = right.next()? == kind && (controller.is_empty() || right.nth(1)?.split(',').any(|option| option == controller));
-        let below = Path::new(path).strip_prefix(root).ok()?;
-        fits.then(|| Path::new(point).join(below))
-    })
+    let has_controller = |options: &str| controller.is_empty() || options.split(',').any(|option| option == controller);
+    let mut fitting = rcon_disk::mounts::parse(mounts).into_iter().filter(|mount| mount.kind == kind && has_controller(&mount.options));
+    fitting.find_map(|mount| Some(mount.point.join(Path::new(path).strip_prefix(&mount.root).ok()?)))
 }
 
 #[cfg(test)]

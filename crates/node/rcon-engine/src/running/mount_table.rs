@@ -9,13 +9,11 @@ use std::{
 };
 
 use nix::sched::{CloneFlags, setns, unshare};
+use rcon_disk::mounts::{self, Mount};
 use rcon_oci::shim::RunDirectory;
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, fstatfs, openat, openat2, statx};
 
-use crate::{
-    file_id::FileId,
-    mountinfo::{Mount, read},
-};
+use crate::file_id::FileId;
 
 pub(super) struct MountTable {
     /// The container's root directory.
@@ -42,7 +40,7 @@ impl MountTable {
         let look = move || {
             unshare(CloneFlags::CLONE_FS).and_then(|()| setns(namespace, CloneFlags::CLONE_NEWNS)).ok()?;
             let table = openat(proc, "thread-self/mountinfo", OFlags::CLOEXEC, Mode::empty()).ok()?;
-            Some(Self { root: fs::File::open("/").ok()?, by_id: read(table.into())? })
+            Some(Self { root: fs::File::open("/").ok()?, by_id: by_id(mounts::read_from(table.into()).ok()?) })
         };
         thread::Builder::new().spawn(look).ok()?.join().ok()?
     }
@@ -61,7 +59,7 @@ impl MountTable {
             root: deleted.unwrap_or(&mount.root).to_owned(),
             is_deleted: deleted.is_some(),
             file: FileId::from(&file),
-            file_system: mount.file_system.clone(),
+            file_system: mount.device.clone(),
             handle,
         })
     }
@@ -82,10 +80,14 @@ impl Mounted {
         // By path, so that renames within the volume do not matter.
         let has_file = |mount: &Mount| {
             let root = Path::new(&mount.root).join(volume.strip_prefix(&mount.point).unwrap_or(Path::new("")));
-            mount.file_system == self.file_system && Path::new(&self.root).starts_with(root)
+            mount.device == self.file_system && Path::new(&self.root).starts_with(root)
         };
-        let table = read(fs::File::open("/proc/self/mountinfo").ok()?)?;
-        let mut inner = table.values().filter(|mount| Path::new(&mount.point).starts_with(&volume) && Path::new(&mount.point) != volume);
+        let table = by_id(mounts::read().ok()?);
+        let mut inner = table.values().filter(|mount| mount.point.starts_with(&volume) && mount.point != volume);
         Some(!(has_file(table.get(&visible)?) || (visible == own && inner.any(has_file))))
     }
+}
+
+fn by_id(table: Vec<Mount>) -> HashMap<u64, Mount> {
+    table.into_iter().map(|mount| (mount.id, mount)).collect()
 }

@@ -58,7 +58,10 @@ mod tests {
 
     #[test]
     fn a_directory_is_on_the_last_of_the_nearest_mounts() {
-        let table = "/dev/a / ext4 rw 0 0\nauto /nas autofs rw 0 0\nnas:/x /nas nfs4 rw 0 0\n/dev/b /big\\040disk xfs rw 0 0\n";
+        let table = r"1 0 8:1 / / rw - ext4 /dev/a rw
+2 1 0:40 / /nas rw - autofs auto rw
+3 2 0:41 / /nas rw - nfs4 nas:/x rw
+4 1 8:2 / /big\040disk rw - xfs /dev/b rw";
         for (directory, point, is_shared) in [("/nasty", "/", false), ("/nas/db", "/nas", true), ("/big disk", "/big disk", false)] {
             assert_eq!(
                 FileSystem::find(&mounts::parse(table), Path::new(directory)),

@@ -7,12 +7,10 @@ use std::{
     process,
 };
 
+use rcon_disk::mounts::{self, Mount};
 use rustix::fs::{AtFlags, CWD, FileType, Stat, Statx, StatxFlags, statx};
 
-use crate::{
-    file_id::FileId,
-    mountinfo::{self, Mount},
-};
+use crate::file_id::FileId;
 
 /// How a process refers to a directory or a file.
 #[derive(Debug, Clone)]
@@ -68,8 +66,8 @@ impl References {
     }
 
     fn add_mounts(&mut self, pid: u32, proc: &Path, data: &Path) {
-        let table = fs::File::open(proc.join("mountinfo")).ok().and_then(mountinfo::read).unwrap_or_default();
-        for point in table.into_values().filter_map(writable_mount_of_volume) {
+        let table = fs::File::open(proc.join("mountinfo")).and_then(mounts::read_from).unwrap_or_default();
+        for point in table.into_iter().filter_map(writable_mount_of_volume) {
             let path = proc.join("root").join(point.strip_prefix("/").unwrap_or(&point));
             // Other mount namespaces may have copies of the daemon's mount, under any path. They are hidden with the volume's directory.
             if let Some(found) = status(&path).filter(|_| !is_same_entry(&path, data)) {
@@ -102,7 +100,7 @@ impl fmt::Display for Reference {
 
 /// The mount point, if it has files that go with their volume and is not a subpath of a container.
 fn writable_mount_of_volume(mount: Mount) -> Option<PathBuf> {
-    let (root, point) = (Path::new(&mount.root), PathBuf::from(mount.point));
+    let (root, point) = (Path::new(&mount.root), mount.point);
     // A disk that is mounted at `_data` keeps its files, so its other mounts do not count. `/live` is in the image of a replica.
     let is_of_volume = root.starts_with("/live") || root.iter().any(|name| name == "volumes" || name == "_data");
     let is_subpath = point.parent().is_some_and(|parent| parent.ends_with("subpaths"));
@@ -135,7 +133,7 @@ mod tests {
             ("/volumes/www/_data /var/lib/docker/volumes/www/_data rw", Some("/var/lib/docker/volumes/www/_data")),
             ("/ /mnt/disk rw", None),
         ] {
-            let (_, parsed) = mountinfo::parse(&format!("71 64 8:1 {mount} - ext4 /dev/a rw")).unwrap();
+            let parsed = mounts::parse(&format!("71 64 8:1 {mount} - ext4 /dev/a rw")).pop().unwrap();
             assert_eq!(writable_mount_of_volume(parsed), point.map(PathBuf::from), "{mount}");
         }
     }

@@ -4,6 +4,7 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
+use rcon_disk::mounts;
 use rustix::fs::{major, minor};
 
 /// The types of OpenZFS and of zfs-fuse.
@@ -12,18 +13,14 @@ const FILE_SYSTEM_TYPES: [&str; 2] = ["zfs", "fuse.zfs"];
 /// The full name of the dataset. Blocks.
 pub(super) fn dataset_of(directory: &Path) -> io::Result<String> {
     let device = fs::metadata(directory)?.dev();
-    let mountinfo = fs::read("/proc/self/mountinfo")?;
-    find_dataset(&String::from_utf8_lossy(&mountinfo), &format!("{}:{}", major(device), minor(device)))
+    find_dataset(mounts::read()?, &format!("{}:{}", major(device), minor(device)))
         .ok_or_else(|| io::Error::other("its file system is not a ZFS dataset"))
 }
 
 /// Goes by the device, because a mount point in the table may be hidden by a later mount above it.
-fn find_dataset(mountinfo: &str, device: &str) -> Option<String> {
-    let line = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
-    let mut fields = line.split_once(" - ")?.1.split(' ');
-    let (kind, source) = (fields.next()?, fields.next()?);
-    // Of the characters that the kernel escapes, a dataset's name can have only the space.
-    FILE_SYSTEM_TYPES.contains(&kind).then(|| source.replace(r"\040", " "))
+fn find_dataset(table: Vec<mounts::Mount>, device: &str) -> Option<String> {
+    let mount = table.into_iter().find(|mount| mount.device == device)?;
+    FILE_SYSTEM_TYPES.contains(&mount.kind.as_str()).then_some(mount.source)
 }
 
 #[cfg(test)]
@@ -38,7 +35,7 @@ mod tests {
             31 25 0:4 / /var rw shared:7 master:2 - zfs rpool/var rw,xattr\n\
             32 25 0:343 /data /srv rw - fuse.zfs my\\040pool/a rw,user_id=0\n";
         for (device, dataset) in [("0:4", Some("rpool/var")), ("0:343", Some("my pool/a")), ("8:1", None), ("0:34", None)] {
-            assert_eq!(find_dataset(mountinfo, device).as_deref(), dataset, "{device}");
+            assert_eq!(find_dataset(mounts::parse(mountinfo), device).as_deref(), dataset, "{device}");
         }
     }
 }
