@@ -4,11 +4,11 @@
 use libfuzzer_sys::fuzz_target;
 use rcon_compat::{container, template::Template};
 use rcon_proto::v1;
-use rcon_types::text::{Comments, decode, decode_lossy, escape_controls};
+use rcon_types::text::{decode, decode_lossy, escape_controls};
 
 fuzz_target!(|bytes: &[u8]| {
     let text = decode_lossy(bytes);
-    if let Ok(decoded) = decode(bytes, Comments::Trailing) {
+    if let Ok(decoded) = decode(bytes) {
         assert_eq!(decoded, text);
         assert!(!decoded.contains(['\r', '\0']));
     }

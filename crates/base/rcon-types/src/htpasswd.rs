@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Failure, FailureKind,
-    text::{Comments, decode},
+    text::{DecodeError, decode, decode_lossy},
 };
 
 /// The size of a file.
@@ -34,7 +34,12 @@ impl Htpasswd {
         if bytes.len() > MAX_BYTES {
             return Err(invalid(format!("the htpasswd file is larger than {} KiB", MAX_BYTES / 1024)));
         }
-        let text = decode(bytes, Comments::Trailing).map_err(|error| invalid(format!("the htpasswd file cannot be read: {error}")))?;
+        // A comment after a hash may be in any encoding too, so the names of users are checked below.
+        let (text, is_lossy) = match decode(bytes) {
+            Ok(text) => (text, false),
+            Err(DecodeError::NotUtf8 { .. }) => (decode_lossy(bytes), true),
+            Err(error) => return Err(invalid(format!("the htpasswd file cannot be read: {error}"))),
+        };
         let mut users = BTreeMap::new();
         for (line, number) in text.lines().map(trim).zip(1_usize..) {
             if line.is_empty() || line.starts_with('#') {
@@ -42,6 +47,9 @@ impl Htpasswd {
             }
             let in_line = |why: &str| invalid(format!("line {number} of the htpasswd file {why}"));
             let (user, hash) = entry(line).map_err(|why| in_line(&why))?;
+            if is_lossy && user.contains(char::REPLACEMENT_CHARACTER) {
+                return Err(in_line("is not valid UTF-8").hint("save the file as UTF-8"));
+            }
             if users.insert(user.to_owned(), hash.clone()).is_some_and(|earlier| earlier != hash) {
                 return Err(in_line("repeats a user with another hash").hint("keep one line for each user"));
             }
@@ -104,7 +112,12 @@ mod tests {
         let utf16 = |unit: fn(u16) -> [u8; 2]| format!("\u{feff}{plain}").encode_utf16().flat_map(unit).collect::<Vec<u8>>();
         let ends = ["\n", "\r\n", "\r", " \t\n\n  ", "\n\u{feff}", ":Sales\n", " # sales\n", "\n#bob:x\n"];
         let texts = [plain.trim().to_owned(), plain.replace('$', "$$"), plain.repeat(2), plain.replace(':', " : ")];
-        let others = [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), [b"# caf\xe9\n", plain.as_bytes()].concat()];
+        let others = [
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
+            [b"# caf\xe9\n", plain.as_bytes()].concat(),
+            [plain.trim().as_bytes(), b" # caf\xe9"].concat(),
+        ];
         let expected = BTreeMap::from(["ann", "jörg"].map(|user| (user.to_owned(), HASH.to_owned())));
         for file in ends.map(|end| plain.replace('\n', end)).into_iter().chain(texts).map(String::into_bytes).chain(others) {
             assert_eq!(Htpasswd::parse(&file).unwrap().hashes(), &expected, "{}", file.escape_ascii());
@@ -127,6 +140,8 @@ mod tests {
             let text = Htpasswd::parse(format!("ann:{HASH}\r\n{line}").as_bytes()).unwrap_err().to_string();
             assert!(text.contains("line 2 ") && text.contains(why) && !text.contains("hunter2"), "{text}");
         }
+        let latin_1 = Htpasswd::parse(&[b"j\xf6rg:", HASH.as_bytes()].concat()).unwrap_err().to_string();
+        assert!(latin_1.contains("line 1 ") && latin_1.contains("not valid UTF-8"), "{latin_1}");
         assert!(Htpasswd::parse(b"# nobody\n").is_err());
         assert!(Htpasswd::parse(format!("ann:{HASH}\n").repeat(2000).as_bytes()).is_err());
     }

@@ -6,6 +6,6 @@ mod decode;
 mod escape;
 mod pasted;
 
-pub use decode::{Comments, DecodeError, FILE_LIMIT_BYTES, decode, decode_lossy, read_bytes, read_text};
+pub use decode::{DecodeError, FILE_LIMIT_BYTES, check_value, decode, decode_lossy, read_bytes, read_text};
 pub use escape::{escape_controls, escape_controls_json, escape_controls_multiline};
 pub use pasted::clean_pasted;
