@@ -9,7 +9,7 @@ use std::{
 
 use rcon_types::{
     Failure, FailureKind,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, read_text},
 };
 use serde_json::{Map, Value};
 
@@ -39,7 +39,7 @@ pub fn directory() -> PathBuf {
 
 /// Reads the file as a JSON object whose known keys have their usual spelling. A missing or empty file is an empty object.
 pub fn read(path: &Path) -> Result<Value, Report> {
-    let text = match File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::None)) {
+    let text = match File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         other => other.map_err(|error| local(format!("could not read `{}`", path.display()), &error))?,
     };

@@ -16,7 +16,7 @@ use rcon_engine::CdiDirs;
 use rcon_image::RegistrySettings;
 use rcon_types::{
     ByteSize,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, decode, decode_lossy, read_bytes},
 };
 use serde::{Deserialize, Deserializer, de::Error};
 
@@ -228,7 +228,7 @@ impl Config {
     /// # Errors
     /// When the file cannot be read or understood, a path is not absolute, or the timing cannot work.
     pub fn load(flags: &Flags) -> anyhow::Result<Self> {
-        let file = match fs::File::open(&flags.config).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::Trailing)) {
+        let file = match fs::File::open(&flags.config).and_then(read_toml) {
             Ok(text) => toml::from_str(&text).with_context(|| format!("configuration file `{}` is malformed", flags.config.display()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if flags.config.as_os_str() != DEFAULT_FILE {
@@ -317,6 +317,14 @@ fn socket_group(configured: Option<String>, exists: impl Fn(&str) -> bool) -> Op
 
 fn group_exists(name: &str) -> bool {
     matches!(nix::unistd::Group::from_name(name), Ok(Some(_)))
+}
+
+/// A comment may be in any encoding, also after a value.
+fn read_toml(file: fs::File) -> io::Result<String> {
+    let bytes = read_bytes(file, FILE_LIMIT_BYTES)?;
+    let has_valid_values =
+        |text: &String| toml::from_str::<toml::Table>(text).is_ok_and(|table| !table.to_string().contains(char::REPLACEMENT_CHARACTER));
+    decode(&bytes).or_else(|error| Some(decode_lossy(&bytes)).filter(has_valid_values).ok_or_else(|| io::Error::other(error)))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use rcon_types::text::{Comments, decode};
+use rcon_types::text::decode;
 
 use crate::{Host, Position, Problem, limits::FILE_BYTES};
 
@@ -48,5 +48,5 @@ pub fn read_text(host: &dyn Host, position: &Position, path: &Path) -> Result<St
 }
 
 pub fn to_text(bytes: &[u8], position: &Position, path: &Path) -> Result<String, Problem> {
-    decode(bytes, Comments::Trailing).map_err(|error| position.problem(format!("`{}` is not text: {error}", path.display()), ""))
+    decode(bytes).map_err(|error| position.problem(format!("`{}` is not text: {error}", path.display()), ""))
 }

@@ -11,10 +11,7 @@ use std::{
 use nix::fcntl::OFlag;
 use rcon_cdi::{Catalog, HostNode, MAX_FILE_BYTES, MAX_FILES, SpecFile, Specification};
 use rcon_oci::{DeviceKind, runtime::Spec};
-use rcon_types::{
-    device::DeviceRequest,
-    text::{Comments, read_text},
-};
+use rcon_types::{device::DeviceRequest, text::read_text};
 use rustix::fs::{major, minor};
 
 use crate::error::EngineError;
@@ -75,7 +72,7 @@ fn files_of(directory: &Path) -> io::Result<Vec<PathBuf>> {
 fn read_file(path: &Path) -> Result<Specification, String> {
     // Opening a FIFO would wait for a writer.
     let file = OpenOptions::new().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path);
-    Specification::parse(&file.and_then(|file| read_text(file, MAX_FILE_BYTES, Comments::Trailing)).map_err(|error| error.to_string())?)
+    Specification::parse(&file.and_then(|file| read_text(file, MAX_FILE_BYTES)).map_err(|error| error.to_string())?)
 }
 
 fn host_node(path: &str) -> Result<HostNode, String> {

@@ -12,7 +12,7 @@ use std::{
 use rcon_disk::Replace;
 use rcon_types::{
     Failure, FailureKind,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, read_text},
 };
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +82,7 @@ impl Contexts {
             let failure = Failure::new(FailureKind::InvalidArgument, why).during(format!("could not read `{}`", path.display()));
             Report::from(failure.hint("correct or remove the file; --host works without it"))
         };
-        let text = File::open(&path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::None));
+        let text = File::open(&path).and_then(|file| read_text(file, FILE_LIMIT_BYTES));
         match text.map_err(|error| unreadable(error.to_string()))?.trim() {
             "" => Ok(Self::default()),
             text => serde_json::from_str(text).map_err(|error| unreadable(error.to_string())),

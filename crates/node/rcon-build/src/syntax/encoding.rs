@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use rcon_types::text::{self, Comments};
+use rcon_types::text;
 
 use super::{
     SyntaxError,
@@ -18,7 +18,7 @@ use super::{
 pub fn decode(bytes: &[u8]) -> Result<String, SyntaxError> {
     // BuildKit reads neither UTF-16 nor lines that end with CR alone, so these follow the rules of rcon's other files.
     if bytes.contains(&0) || !bytes.contains(&b'\n') {
-        return text::decode(bytes, Comments::WholeLine).map_err(|error| SyntaxError::new(format!("cannot read the Dockerfile: {error}")));
+        return text::decode(bytes).map_err(|error| SyntaxError::new(format!("cannot read the Dockerfile: {error}")));
     }
     let text = String::from_utf8_lossy(bytes);
     if let Cow::Owned(replaced) = &text {

@@ -7,10 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rcon_types::{
-    VolumeName, go_json,
-    text::{Comments, read_text},
-};
+use rcon_types::{VolumeName, go_json, text::read_text};
 use serde::Deserialize;
 
 use crate::plugin::PluginError;
@@ -72,7 +69,7 @@ pub(super) fn is_valid_name(name: &str) -> bool {
 }
 
 fn read_spec(path: &Path) -> Result<Address, String> {
-    let text = File::open(path).and_then(|file| read_text(file, SPEC_BYTES, Comments::None)).map_err(|error| error.to_string())?;
+    let text = File::open(path).and_then(|file| read_text(file, SPEC_BYTES)).map_err(|error| error.to_string())?;
     if path.extension().is_some_and(|extension| extension == "json") {
         let spec: JsonSpec = go_json::from_slice(text.as_bytes()).map_err(|error| error.to_string())?;
         return Address::parse(&spec.addr);

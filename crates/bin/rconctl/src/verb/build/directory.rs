@@ -10,7 +10,7 @@ use std::{
 
 use rcon_compat::dockerignore::{IgnoreRules, Verdict};
 use rcon_proto::v1;
-use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_text};
+use rcon_types::text::{FILE_LIMIT_BYTES, read_text};
 
 use super::{
     private::PrivateFiles,
@@ -63,7 +63,7 @@ impl Directory {
         let usual = path.join(".dockerignore");
         for path in ignore_file.into_iter().chain([usual.clone()]) {
             let what = format!("could not read `{}`", path.display());
-            match File::open(&path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::WholeLine)) {
+            match File::open(&path).and_then(|file| read_text(file, FILE_LIMIT_BYTES)) {
                 Ok(text) => {
                     let text = os.comparable(text.into()).into_owned();
                     let rules = Arc::new(IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?);

@@ -7,7 +7,7 @@ use rcon_compat::container::{device_requests, options};
 use rcon_proto::v1;
 use rcon_types::{
     ByteSize,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, read_text},
 };
 
 use crate::{
@@ -131,7 +131,7 @@ pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), 
 
 /// The text of a profile.
 fn seccomp_profile(file: &str) -> Result<String, Report> {
-    let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES, Comments::None));
+    let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES));
     text.map_err(|error| local(format!("could not read the seccomp profile `{file}`"), &error))
 }
 

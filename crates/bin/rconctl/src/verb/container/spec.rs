@@ -6,7 +6,7 @@ use clap::{ArgAction, Args};
 use rcon_proto::{policy, v1};
 use rcon_types::{
     ByteSize, MacAddr,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, read_text},
 };
 
 use super::{
@@ -226,7 +226,7 @@ pub fn variables_in(files: &[PathBuf]) -> Result<Vec<String>, Report> {
 pub fn pairs_in(files: &[PathBuf]) -> Result<Vec<String>, Report> {
     let mut pairs = Vec::new();
     for file in files {
-        let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES, Comments::WholeLine));
+        let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES));
         let text = text.map_err(|error| local(format!("could not read `{}`", file.display()), &error))?;
         let lines = (1..).zip(text.lines().map(str::trim_start));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {

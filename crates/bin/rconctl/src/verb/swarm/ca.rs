@@ -11,7 +11,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use rcon_proto::{Bytes, v1};
 use rcon_types::{
     FailureKind,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, read_text},
 };
 use tokio::time::{Instant, sleep};
 
@@ -86,7 +86,7 @@ fn text(pem: &[u8]) -> String {
 
 fn file(path: Option<&Path>) -> Result<Bytes, Report> {
     let Some(path) = path else { return Ok(Bytes::new()) };
-    let text = std::fs::File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::None));
+    let text = std::fs::File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES));
     text.map(Bytes::from).map_err(|error| local(format!("could not read `{}`", path.display()), &error))
 }
 

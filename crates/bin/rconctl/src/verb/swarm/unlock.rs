@@ -4,7 +4,7 @@ use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
-use rcon_types::text::{Comments, clean_pasted, decode};
+use rcon_types::text::{clean_pasted, decode};
 
 use crate::{
     connect::{Agent, answer},
@@ -43,6 +43,6 @@ pub fn ask_key(question: &str) -> Result<String, Report> {
         // In UTF-16LE the line feed has a second byte.
         bytes.push(0);
     }
-    let text = decode(&bytes, Comments::None).map_err(|error| failed(io::Error::other(error)))?;
+    let text = decode(&bytes).map_err(|error| failed(io::Error::other(error)))?;
     Ok(clean_pasted(&text).to_owned())
 }

@@ -7,10 +7,7 @@ use std::{
     path::PathBuf,
 };
 
-use rcon_types::{
-    Failure, FailureKind,
-    text::{Comments, read_text},
-};
+use rcon_types::{Failure, FailureKind, text::read_text};
 
 use super::options::OptionError;
 
@@ -60,6 +57,6 @@ impl PluginOptions {
         // Nobody waits for what a pipe may say one day.
         let file =
             fs::metadata(path).and_then(|found| if found.is_file() { File::open(path) } else { Err(io::ErrorKind::InvalidInput.into()) });
-        file.and_then(|file| read_text(file, LIST_BYTES, Comments::None)).map(Some).map_err(failed)
+        file.and_then(|file| read_text(file, LIST_BYTES)).map(Some).map_err(failed)
     }
 }

@@ -12,7 +12,7 @@ use std::{
 
 use rcon_backup::PrivateKey;
 use rcon_proto::v1;
-use rcon_types::text::{Comments, read_text};
+use rcon_types::text::read_text;
 
 use crate::report::{Report, invalid, local};
 
@@ -24,7 +24,7 @@ pub fn read(path: &Path) -> Result<Vec<PrivateKey>, Report> {
     let what = format!("could not read the key file `{}`", path.display());
     let hint = "`rconctl swarm init` prints the key, and `swarm provision` writes it to ~/.config/rcon/backup-CLUSTER.key where it runs";
     let file = File::open(path).map_err(|error| local(&what, &error).failure().clone().hint(hint))?;
-    let text = read_text(file, MAX_BYTES, Comments::Trailing).map_err(|error| local(&what, &error))?;
+    let text = read_text(file, MAX_BYTES).map_err(|error| local(&what, &error))?;
     Ok(PrivateKey::parse_file(&text).map_err(|failure| failure.during(what))?)
 }
 
