@@ -1,5 +1,7 @@
 //! Files of variables: `.env`, `env_file` and `label_file`. Errors never quote a value, which may be a password.
 
+use rcon_types::text::check_value;
+
 use crate::{
     Diagnostics, Position, Problem,
     interpolate::Interpolator,
@@ -64,6 +66,7 @@ impl DotenvReader<'_> {
         }
         let lookup = |name: &str| (self.lookup)(name).or_else(|| variables.get(name)?.text().map(str::to_owned));
         let position = position.at(position.line, name);
+        check_value(&template).map_err(|why| position.problem(why, "save the file as UTF-8"))?;
         let value = Interpolator { lookup: &lookup, position: &position, diagnostics: self.diagnostics }.expand(&template)?;
         self.insert(name, Some(value), &position, variables)?;
         Ok(rest)

@@ -105,6 +105,13 @@ fn files_as_editors_save_them_read_as_clean_ones() {
 }
 
 #[test]
+fn latin_1_in_a_value_that_spans_lines_is_refused() {
+    let yaml = compose(b"services:\n  web:\n    image: nginx\n    command: |\n      true\n      # caf\xe9\n");
+    assert_has(&yaml.error(), &["services.web.command", "not valid UTF-8"]);
+    assert_has(&web("").file(".env", b"A='x\n# caf\xe9\n'\n").error(), &["/app/.env:1", "not valid UTF-8"]);
+}
+
+#[test]
 fn a_scalar_means_what_its_key_needs() {
     let variables = web("environment: {A: yes, B: 22:22, C: 0022, D: 1.10, E: True, F: 2024-01-01}").container().env;
     assert_eq!(variables, ["A=yes", "B=22:22", "C=0022", "D=1.10", "E=true", "F=2024-01-01"]);

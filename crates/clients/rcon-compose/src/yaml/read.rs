@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use granit_parser::{ErrorKind, Event, Parser, ScanError, StrInput};
+use rcon_types::text::check_value;
 
 use crate::{
     Position, Problem,
@@ -51,6 +52,7 @@ impl<'a> Reader<'a> {
         let (value, anchor) = match event {
             Event::Alias { anchor_id, .. } => return self.alias(anchor_id, position, depth),
             Event::Scalar { value, style, anchor_id, .. } => {
+                check_value(&value).map_err(|why| position.problem(why, "save the file as UTF-8"))?;
                 let is_plain = style.is_plain() && !is_string;
                 (if is_plain { plain(&value) } else { Value::Text(value.into_owned()) }, anchor_id)
             }
