@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use crate::{error::EngineError, limits::ARCHIVE_PIECES};
 
 /// Bytes that travel at a time.
-const PIECE_BYTES: usize = 128 * 1024;
+pub(crate) const PIECE_BYTES: usize = 128 * 1024;
 
 /// An archive that comes out of the engine. It is whole when it ends without an error.
 pub type ArchiveOutput = mpsc::Receiver<Result<Bytes, EngineError>>;

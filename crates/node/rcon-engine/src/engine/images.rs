@@ -13,14 +13,12 @@ use tokio::{
 };
 
 use crate::{
+    archive::{PIECE_BYTES, PieceWriter},
     engine::{Engine, blocking},
     error::EngineError,
     limits::ARCHIVE_PIECES,
     snapshots::Snapshots,
 };
-
-/// Bytes of an archive that are carried at a time.
-const PIECE_BYTES: usize = 128 * 1024;
 
 /// An archive on its way out. An error is the last piece.
 pub type ArchiveStream = mpsc::Receiver<Result<Bytes, EngineError>>;
@@ -69,7 +67,7 @@ impl Engine {
         let (sender, pieces) = mpsc::channel(ARCHIVE_PIECES);
         let images = self.inner.images.clone();
         tokio::task::spawn_blocking(move || {
-            let mut output = io::BufWriter::with_capacity(PIECE_BYTES, PieceWriter(sender.clone()));
+            let mut output = PieceWriter::new(sender.clone());
             let saved = images.save(&names, &mut output).map_err(EngineError::from);
             if let Err(error) = saved.and_then(|()| output.flush().map_err(EngineError::io("send", "the archive"))) {
                 // A reader that has gone needs no reason.
@@ -164,18 +162,5 @@ impl Engine {
 pub(super) fn sweep(snapshots: &Snapshots, images: &ImageStore) {
     if let Err(error) = snapshots.sweep(|layer| images.dirs_of(&[*layer]).iter().all(|dir| dir.exists())) {
         tracing::warn!(error = %error.failure(), "could not remove an unused subvolume; the next start tries again");
-    }
-}
-
-/// The blocking start of a stream.
-struct PieceWriter(mpsc::Sender<Result<Bytes, EngineError>>);
-
-impl Write for PieceWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes))).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
