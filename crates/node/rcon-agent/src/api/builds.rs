@@ -12,7 +12,7 @@ use rcon_rpc::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::wire::{Replies, Reply, confirmed_upload, incoming, missing_head, reply_stream};
+use super::wire::{Replies, Reply, incoming, missing_head, reply_stream};
 use crate::operations::{self, Session, Source};
 
 /// Requests to the client that may wait.
@@ -22,17 +22,6 @@ const REQUESTS: usize = 4;
 pub struct BuildsService(pub operations::Builds);
 
 impl BuildsHandler for BuildsService {
-    type BuildStream = Replies<v1::BuildUpdate>;
-
-    async fn build(&self, request: Request<Streaming<v1::BuildRequest>>) -> Reply<Self::BuildStream> {
-        let mut messages = request.into_inner();
-        let head = head(&mut messages).await?;
-        let data = |message: v1::BuildRequest| if let Some(Part::Data(data)) = message.part { Some(data) } else { None };
-        let (builds, mut context) = (self.0.clone(), confirmed_upload(messages, data));
-        let started = Box::pin(async move { builds.start(head, &mut context).await });
-        reply_stream(Ok(stream::once(started).try_flatten().boxed()))
-    }
-
     type BuildSessionStream = Replies<v1::BuildUpdate>;
 
     async fn build_session(&self, request: Request<Streaming<v1::BuildRequest>>) -> Reply<Self::BuildSessionStream> {

@@ -24,14 +24,6 @@ impl ContainersHandler for ContainersService {
         reply(self.0.start(&request.into_inner().container).await)
     }
 
-    async fn list(&self, request: Request<v1::ListContainersRequest>) -> Reply<v1::ListContainersResponse> {
-        let all = request.into_inner().all;
-        let mut list = self.0.list(&v1::StreamContainersRequest { all, ..Default::default() }).map_err(failure_to_status)?;
-        // Unlike `StreamList`, this route does not count a container that waits for its restart as running.
-        list.containers.retain(|container| all || container.state() != v1::ContainerState::Restarting);
-        Ok(Response::new(list))
-    }
-
     type StreamListStream = Replies<v1::ListContainersResponse>;
 
     async fn stream_list(&self, request: Request<v1::StreamContainersRequest>) -> Reply<Self::StreamListStream> {
@@ -79,18 +71,10 @@ impl ContainersHandler for ContainersService {
         reply(self.0.update(request.into_inner()).await)
     }
 
-    async fn stats(&self, request: Request<v1::StatsRequest>) -> Reply<v1::StatsResponse> {
-        reply(self.0.stats(request.into_inner()).await)
-    }
-
     type StreamStatsStream = Replies<v1::StatsResponse>;
 
     async fn stream_stats(&self, request: Request<v1::StatsRequest>) -> Reply<Self::StreamStatsStream> {
         batches::respond(self.0.stats(request.into_inner()).await)
-    }
-
-    async fn processes(&self, request: Request<v1::ProcessesRequest>) -> Reply<v1::ProcessesResponse> {
-        reply(self.0.processes(request.into_inner()).await)
     }
 
     type StreamProcessesStream = Replies<v1::ProcessesResponse>;

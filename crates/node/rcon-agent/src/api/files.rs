@@ -36,10 +36,6 @@ impl FilesHandler for FilesService {
         reply(self.0.write_files(head, confirmed_upload(messages, data)).await.map(|()| v1::WriteFilesResponse {}))
     }
 
-    async fn diff(&self, request: Request<v1::DiffRequest>) -> Reply<v1::DiffResponse> {
-        reply(self.0.diff(&request.into_inner().container).await)
-    }
-
     type StreamDiffStream = Replies<v1::DiffResponse>;
 
     async fn stream_diff(&self, request: Request<v1::DiffRequest>) -> Reply<Self::StreamDiffStream> {

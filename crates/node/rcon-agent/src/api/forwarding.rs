@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Methods whose streams may stall for long. Each gets a connection of its own, so that it blocks no other call.
-const LONG_STREAMS: [&str; 9] = ["Build", "BuildSession", "Attach", "Exec", "Logs", "Read", "Write", "Export", "Import"];
+const LONG_STREAMS: [&str; 8] = ["BuildSession", "Attach", "Exec", "Logs", "Read", "Write", "Export", "Import"];
 
 /// A service of the local socket: serves a call here unless it names another node.
 #[derive(Clone)]

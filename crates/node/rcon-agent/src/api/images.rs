@@ -82,10 +82,6 @@ impl ImagesHandler for ImagesService {
         reply(self.0.keep_copy(request.into_inner()).await.map(|()| v1::KeepCopyResponse {}))
     }
 
-    async fn list(&self, _: Request<v1::ListImagesRequest>) -> Reply<v1::ListImagesResponse> {
-        reply(self.0.list(&[]).await)
-    }
-
     type StreamListStream = Replies<v1::ListImagesResponse>;
 
     async fn stream_list(&self, request: Request<v1::StreamImagesRequest>) -> Reply<Self::StreamListStream> {
@@ -102,10 +98,6 @@ impl ImagesHandler for ImagesService {
 
     async fn remove(&self, request: Request<v1::RemoveImageRequest>) -> Reply<v1::RemoveImageResponse> {
         reply(self.0.remove(request.into_inner()).await)
-    }
-
-    async fn prune(&self, request: Request<v1::PruneImagesRequest>) -> Reply<v1::PruneImagesResponse> {
-        reply(self.0.prune(request.into_inner()).await)
     }
 
     type StreamPruneStream = Replies<v1::PruneImagesResponse>;

@@ -42,22 +42,6 @@ impl NetworksHandler for NetworksService {
 }
 
 impl HostNetworksHandler for NetworksService {
-    async fn list(&self, _: Request<v1::ListHostNetworksRequest>) -> Reply<v1::ListHostNetworksResponse> {
-        reply(Ok(v1::ListHostNetworksResponse { networks: self.0.host.list() }))
-    }
-
-    async fn inspect(&self, request: Request<v1::InspectHostNetworkRequest>) -> Reply<v1::HostNetworkView> {
-        reply(self.0.host.inspect(&request.into_inner().network).await)
-    }
-
-    async fn create(&self, request: Request<v1::CreateHostNetworkRequest>) -> Reply<v1::CreateHostNetworkResponse> {
-        reply(self.0.host.create(request.into_inner().spec.unwrap_or_default()).await)
-    }
-
-    async fn remove(&self, request: Request<v1::RemoveHostNetworkRequest>) -> Reply<v1::RemoveHostNetworkResponse> {
-        reply(self.0.host.remove(&request.into_inner().network).await.map(|()| v1::RemoveHostNetworkResponse {}))
-    }
-
     async fn prune(&self, request: Request<v1::PruneHostNetworksRequest>) -> Reply<v1::PruneHostNetworksResponse> {
         reply(self.0.host.prune(&request.into_inner()).await)
     }

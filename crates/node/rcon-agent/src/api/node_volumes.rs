@@ -63,11 +63,6 @@ impl NodeVolumesHandler for NodeVolumesService {
         self.admit(&request).await?.create(request).await
     }
 
-    async fn list(&self, request: Request<v1::ListVolumesRequest>) -> Result<Response<v1::ListVolumesResponse>, Status> {
-        let volumes = self.admit(&request).await?;
-        volumes.list(Request::new(v1::ListVolumesRequest { cluster: false, ..request.into_inner() })).await
-    }
-
     type StreamListStream = <VolumesService as Volumes>::StreamListStream;
 
     async fn stream_list(&self, request: Request<v1::ListVolumesRequest>) -> Result<Response<Self::StreamListStream>, Status> {

@@ -30,10 +30,6 @@ impl SystemHandler for SystemService {
 }
 
 impl DiskUsageHandler for SystemService {
-    async fn measure(&self, request: Request<v1::MeasureRequest>) -> Reply<v1::MeasureResponse> {
-        reply(self.0.disk_usage(request.into_inner()).await)
-    }
-
     type StreamMeasureStream = Replies<v1::MeasureResponse>;
 
     async fn stream_measure(&self, request: Request<v1::MeasureRequest>) -> Reply<Self::StreamMeasureStream> {

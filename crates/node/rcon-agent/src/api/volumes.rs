@@ -19,10 +19,6 @@ impl VolumesHandler for VolumesService {
         reply(self.0.create(request.into_inner()).await)
     }
 
-    async fn list(&self, request: Request<v1::ListVolumesRequest>) -> Reply<v1::ListVolumesResponse> {
-        reply(self.0.list(request.into_inner()).await)
-    }
-
     type StreamListStream = Replies<v1::ListVolumesResponse>;
 
     async fn stream_list(&self, request: Request<v1::ListVolumesRequest>) -> Reply<Self::StreamListStream> {
@@ -35,10 +31,6 @@ impl VolumesHandler for VolumesService {
 
     async fn remove(&self, request: Request<v1::RemoveVolumeRequest>) -> Reply<v1::RemoveVolumeResponse> {
         reply(self.0.remove_with_warning(request.into_inner()).await)
-    }
-
-    async fn prune(&self, request: Request<v1::PruneVolumesRequest>) -> Reply<v1::PruneVolumesResponse> {
-        reply(self.0.prune(request.into_inner()).await)
     }
 
     type StreamPruneStream = Replies<v1::PruneVolumesResponse>;

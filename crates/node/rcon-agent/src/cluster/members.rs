@@ -10,7 +10,7 @@ use rcon_identity::{Identity, PeerIdentity};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{
     Caller,
-    batches::collect_or,
+    batches::collect,
     caller, failure_to_status,
     tonic::{Request, Response, Status},
 };
@@ -126,8 +126,7 @@ impl Members {
         }
         let requested = Instant::now();
         let asking = view.link.ask("for the member list", self.request, |mut manager, request| async move {
-            let mut older = manager.clone();
-            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest::default())).await.map(Response::new)
+            collect(manager.stream_members(request)).await.map(Response::new)
         });
         let members: Option<Arc<Vec<Member>>> = match timeout(ANSWER, asking).await {
             Ok(Ok(answer)) => Some(Arc::new(answer.members.into_iter().filter_map(member).collect())),

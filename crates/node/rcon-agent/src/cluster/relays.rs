@@ -15,7 +15,7 @@ use rcon_proto::{
     relays::{RELAYS_LEVEL, is_managed},
     v1,
 };
-use rcon_rpc::{batches::collect_or, tonic::Response};
+use rcon_rpc::{batches::collect, tonic::Response};
 use rcon_types::NodeId;
 use tokio::{
     sync::watch,
@@ -179,8 +179,7 @@ impl RelayUse {
     /// Empty if no manager answers.
     async fn applied_revisions(&self) -> BTreeMap<NodeId, u64> {
         let asking = self.view.link.ask("for the member list", v1::ListMembersRequest::default(), |mut manager, request| async move {
-            let mut older = manager.clone();
-            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest::default())).await.map(Response::new)
+            collect(manager.stream_members(request)).await.map(Response::new)
         });
         let members = timeout(limits::MANAGER_ATTEMPT, Box::pin(asking)).await.ok().and_then(Result::ok).unwrap_or_default().members;
         members.iter().filter_map(|member| Some((NodeId::from_slice(&member.node_id).ok()?, member.applied_revision))).collect()

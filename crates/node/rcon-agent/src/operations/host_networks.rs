@@ -101,12 +101,7 @@ impl HostNetworks {
         })
     }
 
-    /// Creates a network of this host.
-    pub async fn create(&self, spec: v1::NetworkSpec) -> Result<v1::CreateHostNetworkResponse, Failure> {
-        self.create_with(spec, false).await
-    }
-
-    /// [`HostNetworks::create`], with the choice that built-in drivers ignore the options that they do not know, as Docker's do.
+    /// Creates a network of this host. Built-in drivers can ignore the options that they do not know, as Docker's do.
     pub async fn create_with(
         &self,
         mut spec: v1::NetworkSpec,

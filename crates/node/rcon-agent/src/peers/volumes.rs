@@ -15,7 +15,7 @@ use rcon_proto::{
 };
 use rcon_rpc::{
     Channel,
-    batches::collect_or,
+    batches::collect,
     status_to_failure,
     tonic::{Request, Status, Streaming},
     v1::node_volumes_client::NodeVolumesClient,
@@ -219,8 +219,8 @@ fn has_its_files(volume: &v1::VolumeView) -> bool {
 
 async fn volumes_of(channel: Channel, asked: &v1::ListVolumesRequest) -> Result<Vec<v1::VolumeView>, Status> {
     let asked = v1::ListVolumesRequest { cluster: false, ..asked.clone() };
-    let (mut streamed, mut unary) = (NodeVolumesClient::new(channel.clone()), NodeVolumesClient::new(channel));
-    Ok(collect_or(streamed.stream_list(asked.clone()), unary.list(asked)).await?.volumes)
+    let mut client = NodeVolumesClient::new(channel);
+    Ok(collect(client.stream_list(asked)).await?.volumes)
 }
 
 /// Hands an archive on. Without its last message, which only comes after a whole one, nothing is kept on the other side.

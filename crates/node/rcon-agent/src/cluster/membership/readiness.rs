@@ -69,7 +69,7 @@ async fn unreached(view: &View) -> Vec<(String, Failure)> {
 async fn probe(view: &View, manager: Candidate) -> Option<(String, Failure)> {
     let mut client = NodeSessionClient::new(view.link.open(&manager).ok()?);
     // Any answer of the service proves the handshake, a refusal too. Errors of the connection have no details.
-    let answer = timeout(limits::MANAGER_ATTEMPT, client.list_members(v1::ListMembersRequest { only_not_ready: true })).await;
+    let answer = timeout(limits::MANAGER_ATTEMPT, client.stream_members(v1::ListMembersRequest { only_not_ready: true })).await;
     let failure = match answer {
         Ok(answer) => status_to_failure(answer.err().filter(|status| status.details().is_empty())?),
         Err(_) => Failure::new(FailureKind::DeadlineExceeded, "the manager did not answer in time"),

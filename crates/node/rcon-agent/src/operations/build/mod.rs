@@ -41,7 +41,7 @@ use self::{
     storage::Storage,
     workspace::Workspace,
 };
-use super::{Images, Messages, Upload, images};
+use super::{Images, Messages, images};
 use crate::{
     events::EventLog,
     network::{attachments::Notes, networking::Networking},
@@ -102,15 +102,10 @@ impl Builds {
         Self(Arc::new(Shared { parts, settings, storage, slots, cache, digests: Arc::default() }))
     }
 
-    /// Receives a context that is an archive, and starts the build. Dropping the stream cancels it.
+    /// Receives the contexts, and starts the build. Dropping the stream cancels it.
     ///
     /// # Errors
-    /// When the request, the context or the Dockerfile is bad. `context` may then have unread pieces.
-    pub async fn start(&self, head: v1::BuildHead, context: &mut Upload) -> Result<Messages<v1::BuildUpdate>, Failure> {
-        self.start_from(head, Source::Archive(context)).await
-    }
-
-    /// As [`Builds::start`], with any source of contexts.
+    /// When the request, a context or the Dockerfile is bad. `source` may then have unread pieces.
     pub async fn start_from(&self, head: v1::BuildHead, source: Source<'_>) -> Result<Messages<v1::BuildUpdate>, Failure> {
         Ok(rcon_spawn::boxed(self.start_with_causes(head, source)).await?.map_err(|failed| *failed.failure).boxed())
     }
