@@ -7,12 +7,11 @@ use rcon_rpc::{
     Channel,
     batches::collect,
     status_to_failure,
-    tonic::Request,
     v1::{control_client::ControlClient, services_client::ServicesClient},
 };
-use rcon_types::{Failure, FailureKind, Role};
+use rcon_types::{Failure, Role};
 
-use crate::{cluster::membership::Membership, limits, session::link::LocalManager};
+use crate::{cluster::membership::Membership, session::link::LocalManager};
 
 /// A client of this node's manager. On any other node its calls fail, and say where to go.
 #[derive(Clone)]
@@ -61,18 +60,6 @@ impl Control {
     pub async fn services(&self) -> Result<Vec<v1::ServiceView>, Failure> {
         let mut client = ServicesClient::new(self.channel()?);
         Ok(collect(client.list(v1::ListServicesRequest::default())).await.map_err(status_to_failure)?.services)
-    }
-
-    /// Lets the slots of services follow a volume that was moved.
-    /// Returns whether any slot has followed.
-    pub async fn volume_moved(&self, moved: v1::VolumeMovedRequest) -> Result<bool, Failure> {
-        let mut request = Request::new(moved);
-        request.set_timeout(limits::MANAGER_CALL);
-        match ServicesClient::new(self.channel()?).volume_moved(request).await.map_err(status_to_failure) {
-            // A cluster below the feature level of services has no slots.
-            Err(failure) if failure.kind == FailureKind::Unimplemented => Ok(false),
-            answer => Ok(answer?.into_inner().rebound),
-        }
     }
 
     /// The copies of a volume that the cluster has recorded; with an empty name, those of all volumes.

@@ -24,7 +24,7 @@ use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use self::fingerprint::{Fingerprint, Fingerprinter, written_to};
+use self::fingerprint::written_to;
 use super::client::Peers;
 use crate::cluster::{control::Control, members::Member};
 
@@ -104,22 +104,15 @@ impl ClusterVolumes {
 
     /// Streams a volume into a new or empty one on another node, which gets `created_ms`. Its warnings say what was not kept.
     /// The fingerprint is that of the original.
-    async fn copy(
-        &self,
-        volume: &v1::VolumeView,
-        from: &Member,
-        to: &Member,
-        created_ms: u64,
-    ) -> Result<(v1::VolumeView, Fingerprint), Failure> {
+    async fn copy(&self, volume: &v1::VolumeView, from: &Member, to: &Member, created_ms: u64) -> Result<(v1::VolumeView, u64), Failure> {
         let existing = self.volume_on(to, &volume.name).await?;
         check_destination(volume, existing.as_ref(), to)?;
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
-        let fingerprinter = Fingerprinter::new(self.fingerprint(from, &volume.name).await?);
+        let fingerprint = self.fingerprint(from, &volume.name).await?;
         let archive = source.export(export_to_copy(&volume.name)).await.map_err(status_to_failure)?.into_inner();
         let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), created_ms, ..Default::default() };
         let (sender, messages) = mpsc::channel(PIECES);
-        let (fed, imported) =
-            tokio::join!(feed(archive, head, sender, &fingerprinter), target.import(Request::new(ReceiverStream::new(messages))));
+        let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
         // Where both failed, the sender's end is the reason.
         let left_out =
             fed.map_err(|failure| failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname)))?;
@@ -138,7 +131,6 @@ impl ClusterVolumes {
             Err(failure) => return Err(failure.during(during)),
         };
         let warnings = left_out.iter().chain(&moved.warnings).map(|warning| format!("volume `{}`: {warning}", volume.name)).collect();
-        let fingerprint = fingerprinter.finish().await?;
         let is_empty = self.volume_on(to, &moved.name).await?.and_then(|filled| filled.is_empty);
         if has_its_files(&moved) { Ok((v1::VolumeView { warnings, is_empty, ..moved }, fingerprint)) } else { Err(name_taken(volume, to)) }
     }
@@ -193,7 +185,6 @@ fn removal(volume: &v1::VolumeView) -> v1::RemoveVolumeRequest {
 
 /// Refuses to copy a volume unless the destination has none of that name, or an empty one that can be filled.
 fn check_destination(volume: &v1::VolumeView, existing: Option<&v1::VolumeView>, to: &Member) -> Result<(), Failure> {
-    // An older node does not say that a volume is empty, and would not give it `created_ms`.
     let can_fill = |there: &v1::VolumeView| has_its_files(there) && there.is_empty == Some(true) && there.import_refusal.is_empty();
     if has_its_files(volume) && existing.is_none_or(can_fill) {
         return Ok(());
@@ -229,14 +220,12 @@ async fn feed(
     mut archive: Streaming<v1::TarPiece>,
     head: v1::CreateVolumeRequest,
     sender: mpsc::Sender<v1::ImportVolumeRequest>,
-    fingerprinter: &Fingerprinter,
 ) -> Result<Vec<String>, Failure> {
     let (mut part, mut warnings) = (Part::Head(head), Vec::new());
     // Nobody listens any more: the answer says why.
     while sender.send(v1::ImportVolumeRequest { part: Some(part) }).await.is_ok() {
         part = match archive.message().await.map_err(status_to_failure)? {
             Some(piece) => {
-                fingerprinter.add(&piece.data).await;
                 warnings = piece.warnings;
                 Part::Data(piece.data)
             }

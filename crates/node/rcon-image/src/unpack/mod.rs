@@ -10,7 +10,6 @@ mod below;
 pub(crate) mod entry;
 pub(crate) mod error;
 mod extract;
-mod hash;
 pub(crate) mod metadata;
 pub(crate) mod path;
 mod pax;
@@ -24,7 +23,6 @@ mod tree;
 pub use archive::is_archive;
 pub use entry::is_allowed_attribute;
 pub use error::UnpackError;
-pub use hash::hash_files;
 pub use purpose::Purpose;
 pub use role::unpack_main;
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use self::originals::Originals;
-use super::{ClusterVolumes, POLL, RELEASE, changed, check_destination, fingerprint::Fingerprint, removal};
+use super::{ClusterVolumes, POLL, RELEASE, changed, check_destination, removal};
 use crate::cluster::members::Member;
 
 /// How long managers may be unavailable during a move. An election takes a few seconds.
@@ -78,7 +78,7 @@ struct Move {
     /// The volumes that the destination had before. A disk may be mounted at one, so they are emptied instead of removed.
     kept: Vec<String>,
     /// The fingerprints of the originals that have been copied, by name.
-    fingerprints: BTreeMap<String, Fingerprint>,
+    fingerprints: BTreeMap<String, u64>,
 }
 
 /// Cancels an attempt when it is dropped with one.

@@ -8,19 +8,14 @@ use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 
-use super::{
-    ClusterVolumes,
-    comparison::Comparison,
-    fingerprint::{Fingerprint, unchecked_warning, with_warnings},
-    has_its_files, named, removal,
-};
+use super::{ClusterVolumes, comparison::Comparison, has_its_files, named, removal};
 use crate::cluster::members::{Member, find};
 
 /// The volume on the destination of a move.
 struct Copied {
     volume: v1::VolumeView,
-    /// Of the original. `None` if that was compared with the copy on a node of an older release.
-    fingerprint: Option<Fingerprint>,
+    /// Of the original.
+    fingerprint: u64,
     /// The request that undoes it, unless an earlier attempt has made it.
     undo: Option<v1::RemoveVolumeRequest>,
 }
@@ -29,11 +24,6 @@ impl ClusterVolumes {
     pub(super) async fn relocate_unused(&self, asked: &v1::MoveVolumeRequest, members: Vec<Member>) -> Result<v1::VolumeView, Failure> {
         let to = find(&members, &asked.to)?;
         let named = if asked.from.is_empty() { None } else { Some(find(&members, &asked.from)?) };
-        if let Some(from) = named
-            && let Some(arrived) = self.finish_interrupted(&asked.volume, from, to).await?
-        {
-            return Ok(arrived);
-        }
         let (from, volume) = match named {
             Some(from) => (from.clone(), self.source_volume(from, &asked.volume).await?),
             None => self.holder(members.clone(), &asked.volume, to).await?,
@@ -41,11 +31,7 @@ impl ClusterVolumes {
         check(&volume, to)?;
         let mut copied = self.copy_or_recognise(&volume, &from, to).await?;
         let warning = self.remove_original(&volume, &copied, &from, to).await?;
-        self.move_slots(&volume.name, &from, to).await.map_err(|failure| with_warnings(failure, warning.as_slice()))?;
         copied.volume.warnings.extend(warning);
-        if copied.fingerprint.and_then(Fingerprint::of_files).is_none() {
-            copied.volume.warnings.push(unchecked_warning(&volume.name, &from));
-        }
         Ok(v1::VolumeView { node: to.hostname.clone(), ..copied.volume })
     }
 
@@ -59,10 +45,10 @@ impl ClusterVolumes {
         match (self.copy(volume, from, to, now_ms).await, existing) {
             (Ok((copy, fingerprint)), _) => {
                 let undo = Some(v1::RemoveVolumeRequest { files_only, ..removal(&copy) });
-                Ok(Copied { volume: copy, fingerprint: Some(fingerprint), undo })
+                Ok(Copied { volume: copy, fingerprint, undo })
             }
             (Err(taken), Some(copy)) if taken.kind == FailureKind::AlreadyExists => {
-                let fingerprint = self.fingerprint(from, &volume.name).await?.map(Fingerprint::Files);
+                let fingerprint = self.fingerprint(from, &volume.name).await?;
                 let Comparison::Equal(warnings) = self.compare(&volume.name, from, to).await? else { return Err(taken) };
                 Ok(Copied { volume: v1::VolumeView { warnings, ..copy }, fingerprint, undo: None })
             }
@@ -81,19 +67,10 @@ impl ClusterVolumes {
     ) -> Result<Option<String>, Failure> {
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
         let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
-        let checked = match copied.fingerprint {
-            Some(of_archive @ Fingerprint::Archive(_)) => self.check_original(from, &volume.name, of_archive).await,
-            _ => Ok(()),
-        };
-        let failure = if let Err(refusal) = checked {
-            refusal
-        } else {
-            self.refuse_changed(to, &copied.volume).await.map_err(|failure| failure.during(&during))?;
-            let request = v1::RemoveVolumeRequest { fingerprint: copied.fingerprint.and_then(Fingerprint::of_files), ..removal(volume) };
-            match source.remove(request).await {
-                Ok(answer) => return Ok(Some(answer.into_inner().warning).filter(|warning| !warning.is_empty())),
-                Err(status) => status_to_failure(status),
-            }
+        self.refuse_changed(to, &copied.volume).await.map_err(|failure| failure.during(&during))?;
+        let failure = match source.remove(v1::RemoveVolumeRequest { fingerprint: Some(copied.fingerprint), ..removal(volume) }).await {
+            Ok(answer) => return Ok(Some(answer.into_inner().warning).filter(|warning| !warning.is_empty())),
+            Err(status) => status_to_failure(status),
         };
         // Only a refusal proves that the original is still there.
         if failure.kind == FailureKind::FailedPrecondition
@@ -103,26 +80,6 @@ impl ClusterVolumes {
             return Err(failure.during(stays(volume, from)));
         }
         Err(failure.during(during).hint("run the same command again"))
-    }
-
-    /// Finishes a move that has removed the original, but has left slots bound to its node. None if there is no such move.
-    async fn finish_interrupted(&self, name: &str, from: &Member, to: &Member) -> Result<Option<v1::VolumeView>, Failure> {
-        let Some(arrived) = self.volume_on(to, name).await?.filter(|there| there.is_empty == Some(false)) else { return Ok(None) };
-        let is_finished = matches!(self.volume_on(from, name).await, Ok(None)) && self.move_slots(name, from, to).await?;
-        let (from, node) = (&from.hostname, to.hostname.clone());
-        let warnings =
-            vec![format!("nothing was copied, as node `{from}` has no volume `{name}`; its slots now use the files on `{node}`")];
-        Ok(is_finished.then(|| v1::VolumeView { node, warnings, ..arrived }))
-    }
-
-    /// Returns whether any slot was still bound to `from`.
-    async fn move_slots(&self, volume: &str, from: &Member, to: &Member) -> Result<bool, Failure> {
-        let moved = v1::VolumeMovedRequest { volume: volume.to_owned(), from_node: from.id.to_string(), to_node: to.id.to_string() };
-        self.control.volume_moved(moved).await.map_err(|failure| {
-            let (from, to) = (&from.hostname, &to.hostname);
-            let message = format!("volume `{volume}` is on node `{to}` now, but tasks that use it are still bound to `{from}`");
-            failure.during(message).hint(format!("when the managers answer again, run `rconctl volume move --from {from} {volume} {to}`"))
-        })
     }
 
     /// The volume on the node that `--from` names.

@@ -12,11 +12,7 @@ use rcon_types::{Failure, FailureKind};
 use super::{interrupted, member, patiently, superseded};
 use crate::{
     cluster::members::Member,
-    peers::volumes::{
-        ClusterVolumes,
-        comparison::Comparison,
-        fingerprint::{Fingerprint, unchecked_warning, with_warnings},
-    },
+    peers::volumes::{ClusterVolumes, comparison::Comparison, fingerprint::with_warnings},
 };
 
 /// The originals of a committed move.
@@ -54,7 +50,7 @@ impl Outcome {
 
 impl Originals<'_> {
     /// Returns the warnings for the user; a failure has them too. Only the command that has just made the copies has `fingerprints`.
-    pub async fn remove(&self, fingerprints: Option<&BTreeMap<String, Fingerprint>>) -> Result<Vec<String>, Failure> {
+    pub async fn remove(&self, fingerprints: Option<&BTreeMap<String, u64>>) -> Result<Vec<String>, Failure> {
         let mut outcome = Outcome::default();
         let removed = match fingerprints {
             Some(fingerprints) => self.remove_if_unchanged(fingerprints, &mut outcome).await,
@@ -64,10 +60,10 @@ impl Originals<'_> {
         Ok(outcome.warnings)
     }
 
-    async fn remove_if_unchanged(&self, fingerprints: &BTreeMap<String, Fingerprint>, outcome: &mut Outcome) -> Result<(), Failure> {
+    async fn remove_if_unchanged(&self, fingerprints: &BTreeMap<String, u64>, outcome: &mut Outcome) -> Result<(), Failure> {
         for volume in self.volumes() {
             self.copy_of(volume).await?;
-            let fingerprint = fingerprints.get(&volume.name).and_then(|fingerprint| fingerprint.of_files());
+            let fingerprint = fingerprints.get(&volume.name).copied();
             self.act_on(volume, outcome.keep_companion().unwrap_or(Check::Equal(Vec::new())), fingerprint, outcome).await?;
         }
         Ok(())
@@ -112,9 +108,7 @@ impl Originals<'_> {
             Check::Empty => self.remove_one(volume, from, fingerprint).await,
             Check::Equal(left_out) => {
                 outcome.warnings.extend(left_out.iter().map(|warning| format!("volume `{name}`: {warning}")));
-                let removed = self.remove_one(volume, from, fingerprint).await;
-                outcome.warnings.extend((removed.is_ok() && fingerprint.is_none()).then(|| unchecked_warning(name, from)));
-                removed
+                self.remove_one(volume, from, fingerprint).await
             }
         };
         let failure = match removed {
@@ -167,7 +161,7 @@ impl Originals<'_> {
         }
         let (from, to) = self.nodes()?;
         let fingerprint = match self.cluster.fingerprint(from, &volume.name).await {
-            Ok(fingerprint) => fingerprint,
+            Ok(fingerprint) => Some(fingerprint),
             Err(failure) if failure.kind == FailureKind::NotFound => return Ok((Check::Gone, None)),
             Err(failure) => return Ok((Check::Keep(failure.message), None)),
         };
