@@ -8,7 +8,6 @@
 //! - `fail RATE SERVICE`: from now on, RATE tasks of the service fail each second;
 //! - `start-time MILLISECONDS`: from now on, a task takes this long to start;
 //! - `discard`: nodes that join from now on receive endpoints, peers and the routing mesh, but do not keep them;
-//! - `no-relays`: they report a feature level without relays, to which real nodes would turn because no handshake is answered;
 //! - `expect COUNT`: they connect as to a cluster of that size, and so do not reconnect when it has grown to it;
 //! - `record`, and later `reach`: the status has how long each failure and start of a task in between took to reach all nodes;
 //! - `status`: nothing else happens;
@@ -73,7 +72,6 @@ impl Simulation {
             }
             ["start-time", milliseconds] => self.cluster.hosts.lock().start_time = Duration::from_millis(milliseconds.parse()?),
             ["discard"] => self.cluster.discards = true,
-            ["no-relays"] => self.cluster.supports_relays = false,
             ["expect", count] => self.cluster.expected_nodes = count.parse()?,
             ["record"] => self.cluster.hosts.lock().reach = Some(reach::Reach::default()),
             ["reach"] => self.reach_ms = self.cluster.hosts.lock().reach.take().unwrap_or_default().milliseconds(self.nodes.len()),
@@ -137,7 +135,6 @@ async fn main() -> Outcome<()> {
         directory: directory.path().into(),
         hosts: Default::default(),
         discards: false,
-        supports_relays: true,
         expected_nodes: 0,
     };
     let mut simulation = Simulation { cluster, nodes: Vec::new(), failures: None, failed: 0, position: 0, reach_ms: Vec::new() };

@@ -6,8 +6,7 @@ use std::{
 };
 
 use rcon_proto::{
-    convert,
-    levels::feature_level,
+    convert, format,
     v1::{NodeDescription, Resources},
 };
 use rcon_types::Mtu;
@@ -55,7 +54,7 @@ impl Facts {
             hostname: self.hostname.clone(),
             architecture: self.architecture.clone(),
             kernel: self.kernel.clone(),
-            feature_level: feature_level(),
+            feature_level: format::CURRENT,
             data_address: convert::ip_bytes(data),
             underlay_mtu: underlay.0,
             wireguard_public_key: wireguard_public_key.to_vec().into(),

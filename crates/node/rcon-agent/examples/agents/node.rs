@@ -12,8 +12,7 @@ use rcon_agent::{
 use rcon_identity::{CertificateChain, Identity, JoinToken, Membership, NodeKey, RootBundle, WireGuardKey};
 use rcon_proto::{
     Message, convert,
-    heartbeat::{HEARTBEAT_LEVEL, Interval},
-    relays::RELAYS_LEVEL,
+    heartbeat::Interval,
     v1::{self, session_down::Down},
 };
 use rcon_rpc::{Channel, connect_joining, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient};
@@ -48,8 +47,6 @@ pub struct Cluster {
     pub hosts: Hosts,
     /// Whether nodes that join discard what they are told of other nodes.
     pub discards: bool,
-    /// Whether they say that they can use relays.
-    pub supports_relays: bool,
     /// The size of the cluster that their first connections are made for.
     pub expected_nodes: usize,
 }
@@ -145,15 +142,12 @@ fn detach<M: Message + Default>(message: &mut M) {
 pub async fn begin(cluster: &Cluster, number: usize) -> Outcome<Node> {
     let address = Ipv4Addr::from_bits(cluster.first_address.to_bits() + u32::try_from(number)?);
     let facts = Facts { hostname: format!("agent{number}"), ..cluster.facts.clone() };
-    let mut description = facts.describe((address, PORT).into(), address.into(), Mtu(1500), WireGuardKey::generate()?.public_bytes());
-    if !cluster.supports_relays {
-        description.feature_level = RELAYS_LEVEL - 1;
-    }
+    let description = facts.describe((address, PORT).into(), address.into(), Mtu(1500), WireGuardKey::generate()?.public_bytes());
     let identity = join(cluster, description.clone()).await?;
     // Never written: a hundred nodes do not share a disk.
     let ledger = Arc::new(Ledger::open(cluster.directory.join(number.to_string()))?);
     let link = Arc::new(ManagerLink::new(identity, ledger.clone(), Arc::new(Worker), vec![cluster.manager.clone()]));
-    link.set_interval(Interval::of_cluster(cluster.expected_nodes, HEARTBEAT_LEVEL));
+    link.set_interval(Interval::of_cluster(cluster.expected_nodes));
     let applied = watch::Sender::new(Revision(0));
     let statuses = watch::Sender::new(Statuses::new());
     let session = Session {

@@ -10,11 +10,7 @@ mod only_port;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use rcon_peer_paths::control::Path;
-use rcon_proto::{
-    convert,
-    relays::{RELAYS_LEVEL, is_managed},
-    v1,
-};
+use rcon_proto::{convert, relays::is_managed, v1};
 use rcon_rpc::{batches::collect, tonic::Response};
 use rcon_types::NodeId;
 use tokio::{
@@ -156,14 +152,13 @@ impl RelayUse {
 
     /// None while the fault may be this node's own, or no relay could help.
     async fn samples(&self, set: &v1::Assignments) -> Vec<Sample> {
-        let has_relays = set.cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= RELAYS_LEVEL);
         let is_well = self.view.link.current().is_some() && {
             let pass = self.networking.passes.borrow();
             pass.applied && pass.tunnel_listens
         };
-        let Some(own) = set.node.as_ref().filter(|own| has_relays && is_well && !own.needs_relay()) else { return Vec::new() };
+        let Some(own) = set.node.as_ref().filter(|own| is_well && !own.needs_relay()) else { return Vec::new() };
         let mut watched = by_id(set);
-        watched.retain(|_, peer| peer.state() == v1::NodeState::Ready && peer.supports_relay && !is_managed(own, peer));
+        watched.retain(|_, peer| peer.state() == v1::NodeState::Ready && !is_managed(own, peer));
         let peers = self.networking.tunnel.active(set).await.into_iter().filter(|peer| watched.contains_key(&peer.node));
         peers
             .map(|peer| Sample {

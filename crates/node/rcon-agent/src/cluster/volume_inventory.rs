@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use rcon_engine::{Engine, Event, EventKind, VolumeContent, VolumeSummary, VolumeUse};
 use rcon_proto::{
     Bytes, v1,
-    volumes::{COPY_IDS_LEVEL, MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, settings_hash},
+    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, settings_hash},
 };
 use rcon_types::{Backoff, Failure, FailureKind};
 use tokio::{
@@ -71,7 +71,6 @@ impl VolumeInventory {
             let (ticket, recipient) = (*requests.borrow_and_update(), recipient(&sets.borrow_and_update()));
             (containers, volumes) = (containers.resubscribe(), volumes.resubscribe());
             let is_confirmed = *validity.borrow_and_update() == Validity::Confirmed;
-            let had_copy_ids = has_copy_ids(&sets.borrow());
             let times_asked = *asked.borrow_and_update();
             let reported = if is_confirmed { self.report(&mut stored, &recipient, times_asked).await } else { Ok(()) };
             self.served.send_replace(if reported.is_ok() { ticket } else { u64::MAX });
@@ -98,7 +97,7 @@ impl VolumeInventory {
                 _ = requests.changed() => {}
                 _ = asked.changed() => {}
                 _ = validity.changed() => {}
-                _ = sets.wait_for(|set| self::recipient(set) != recipient || has_copy_ids(set) != had_copy_ids) => {}
+                _ = sets.wait_for(|set| self::recipient(set) != recipient) => {}
                 () = engine_changed => {}
                 () = sleep(wait) => {}
             }
@@ -129,14 +128,7 @@ impl VolumeInventory {
         recipient: &Recipient,
         times_asked: u64,
     ) -> Result<BTreeMap<String, v1::CopyIdentity>, Failure> {
-        let mut report = to_wire(self.engine.volume_inventory().await?);
-        if !has_copy_ids(&self.ledger.current()) {
-            // Until then, bound directories tie no slot.
-            for volume in report.volumes.iter_mut().filter(|volume| volume.settings != 0) {
-                volume.set_content(v1::VolumeContent::External);
-                volume.uses.clear();
-            }
-        }
+        let report = to_wire(self.engine.volume_inventory().await?);
         let is_known = |stored: &Stored| {
             stored.report == report
                 && stored.recipient == *recipient
@@ -166,11 +158,6 @@ impl VolumeInventory {
 
 fn recipient(set: &v1::Assignments) -> Recipient {
     (set.node.as_ref().map(|node| node.id.clone()).unwrap_or_default(), set.epoch)
-}
-
-/// Whether the cluster issues ids for copies.
-pub(crate) fn has_copy_ids(set: &v1::Assignments) -> bool {
-    set.cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= COPY_IDS_LEVEL)
 }
 
 fn may_change_volumes(event: &Result<Event, RecvError>) -> bool {

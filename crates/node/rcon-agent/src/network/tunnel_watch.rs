@@ -11,10 +11,7 @@ use std::{
 use rcon_clock::now_ms;
 use rcon_net::{HostNet, TunnelEndpoint, TunnelStatus, tunnel_client};
 use rcon_netplan::EncryptedBackend;
-use rcon_proto::{
-    relays::RELAYS_LEVEL,
-    v1::{self, Assignments},
-};
+use rcon_proto::v1::{self, Assignments};
 use rcon_types::{Backoff, NetworkId, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -33,7 +30,6 @@ const CHECK_HANDSHAKE: Duration = Duration::from_secs(1);
 /// Whether the userspace tunnel keeps sessions only while there is traffic. Not behind NAT, where peers cannot start a handshake.
 pub(super) fn connects_on_demand(set: &Assignments) -> bool {
     set.peers.len().max(set.mesh_peers.len()) > ALWAYS_CONNECTED_PEERS
-        && set.cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= RELAYS_LEVEL)
         && set.node.as_ref().is_some_and(|own| !own.is_behind_nat() && !own.needs_relay())
 }
 

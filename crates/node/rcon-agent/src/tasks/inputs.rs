@@ -68,10 +68,6 @@ pub struct Observed {
     pub since_start: Duration,
     /// Whether something on this node is stopping it, or is about to.
     pub withdrawal_requested: bool,
-    /// Whether the cluster's feature level lets managers withdraw a task at its node's request.
-    pub can_withdraw: bool,
-    /// Whether it lets them store the ports that a task listens on.
-    pub can_report_ports: bool,
     /// For how long the node has been withdrawing it, on such a request or because it is unhealthy.
     pub since_withdrawal: Duration,
     /// For how long it has got no new connections.
@@ -96,8 +92,6 @@ impl Observed {
             requests: Requests::NONE,
             since_start: Duration::ZERO,
             withdrawal_requested: false,
-            can_withdraw: true,
-            can_report_ports: false,
             since_withdrawal: Duration::ZERO,
             since_release: Duration::ZERO,
             since_exit: Duration::ZERO,

@@ -46,7 +46,7 @@ impl<'a> Readiness<'a> {
             return self.inherited_wait().is_some_and(|(_, limit)| observed.since_start < limit);
         }
         // The ports go into the first report, which saves a second write.
-        if observed.can_report_ports && observed.sockets.is_none() {
+        if observed.sockets.is_none() {
             return true;
         }
         let is_missing = |port: &u32| self.found.missing.contains(port);
@@ -94,7 +94,7 @@ impl<'a> Readiness<'a> {
         } else {
             (age / 32).clamp(SOCKET_POLL.1, MISSING_PORT_POLL)
         };
-        (self.observed.can_report_ports && self.is_watched()).then_some(pause)
+        self.is_watched().then_some(pause)
     }
 
     /// The status while [`Self::is_starting`]. An ordinary start is over before it has a message.
@@ -121,7 +121,7 @@ impl<'a> Readiness<'a> {
 
     /// The status afterwards. A missing port is a warning.
     pub fn running(mut self, mut status: TaskStatus) -> TaskStatus {
-        if !self.observed.can_report_ports || (self.observed.sockets.is_none() && self.is_watched()) {
+        if self.observed.sockets.is_none() && self.is_watched() {
             return status;
         }
         self.found.truncate();

@@ -58,16 +58,10 @@ impl Runner {
         let mut withdrawals = executor.membership.withdrawals().watch();
         let mut changes = executor.operations.containers.task_changes();
         let mut leftovers = [executor.operations.containers.tasks(), executor.markers.tasks(), executor.secret_files.tasks()].concat();
-        let mut known_level = None;
         loop {
             let is_valid = *validity.borrow_and_update();
             let set = sets.borrow_and_update().clone();
             self.distribute(&set, is_valid, std::mem::take(&mut leftovers));
-            // What a status may contain depends on the feature level.
-            let level = set.cluster.as_ref().map(|cluster| cluster.feature_level);
-            if std::mem::replace(&mut known_level, level) != level {
-                self.wake(None);
-            }
             loop {
                 tokio::select! {
                     _ = validity.changed() => break,

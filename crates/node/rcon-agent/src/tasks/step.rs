@@ -159,7 +159,7 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
         return Step { status: Some(status), action };
     }
     // Dependents and updates need to know of an unhealthy task even if it has no endpoints.
-    let is_reported = traffic::is_withdrawable(assigned, observed) || (observed.can_withdraw && status::unhealthy(container).is_some());
+    let is_reported = traffic::is_withdrawable(assigned) || status::unhealthy(container).is_some();
     // A task that has not served yet is not reported as running any more.
     let has_served = assigned.task.state() == TaskState::Running && is_reported;
     Step { status: has_served.then(|| TaskStatus { state: TaskState::Running.into(), withdrawn: true, ..status }), action }

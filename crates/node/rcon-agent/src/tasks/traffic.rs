@@ -19,15 +19,15 @@ pub fn is_withdrawing(observed: &Observed) -> bool {
     observed.withdrawal_requested || is_unhealthy(observed)
 }
 
-/// Whether the task has endpoints, and the managers can take them out of service at the node's request.
-pub fn is_withdrawable(assigned: &Assigned, observed: &Observed) -> bool {
-    observed.can_withdraw && !assigned.template.network_ids.is_empty()
+/// Whether the task has endpoints, which the managers take out of service at the node's request.
+pub fn is_withdrawable(assigned: &Assigned) -> bool {
+    !assigned.template.network_ids.is_empty()
 }
 
 /// Whether the task is withdrawn and gets no new connections, or the managers have had their time to see to that.
 pub fn is_closed(assigned: &Assigned, observed: &Observed) -> bool {
     let is_confirmed = !assigned.task.is_serving() && assigned.task.withdrawn_revision == 0;
-    let needs_no_wait = is_confirmed || !is_withdrawable(assigned, observed) || observed.since_withdrawal >= WITHDRAWAL;
+    let needs_no_wait = is_confirmed || !is_withdrawable(assigned) || observed.since_withdrawal >= WITHDRAWAL;
     assigned.is_released() || (is_withdrawing(observed) && needs_no_wait)
 }
 
@@ -37,8 +37,7 @@ pub fn of_assigned(assigned: &Assigned, observed: &Observed) -> Option<Traffic> 
         return Some(Traffic::Open);
     }
     let specified = Duration::from_millis(assigned.template.task.as_ref().map_or(0, |spec| spec.stop_drain_ms));
-    let limit =
-        if observed.withdrawal_requested && is_withdrawable(assigned, observed) { specified.max(REQUESTED_DRAIN) } else { specified };
+    let limit = if observed.withdrawal_requested && is_withdrawable(assigned) { specified.max(REQUESTED_DRAIN) } else { specified };
     let is_drained = observed.since_release >= limit || observed.sockets.as_ref().is_some_and(|sockets| sockets.clients == 0);
     let is_reachable = !assigned.template.network_ids.is_empty() || !assigned.template.awaited_ports().is_empty();
     let is_answering = assigned.template.task.as_ref().is_some_and(|spec| spec.drains_requests)

@@ -2,11 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use rcon_proto::{
-    listening::LISTENING_LEVEL,
-    services::TRAFFIC_LEVEL,
-    v1::{TaskState, TaskStatus},
-};
+use rcon_proto::v1::{TaskState, TaskStatus};
 use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::{
     sync::watch,
@@ -100,8 +96,6 @@ impl Worker {
             _ => None,
         };
         observed.withdrawal_requested = withdrawals.is_requested(self.id);
-        let level = self.executor.ledger.current().cluster.as_ref().map_or(0, |cluster| cluster.feature_level);
-        (observed.can_withdraw, observed.can_report_ports) = (level >= TRAFFIC_LEVEL, level >= LISTENING_LEVEL);
         let awaited_ports = running.map(|assigned| assigned.template.awaited_ports()).unwrap_or_default();
         if awaited_ports != self.awaited_ports {
             (self.awaited_ports, observed.sockets) = (awaited_ports, None);

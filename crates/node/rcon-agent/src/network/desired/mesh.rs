@@ -54,14 +54,6 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
     let tasks = local_tasks(set, &out.network);
     let mut ports = BTreeMap::new();
     let mut route_ports = Vec::new();
-    // A node of an older release would drop the connections.
-    let capable = set.mesh_peers.iter().filter(|peer| peer.supports_routes);
-    let route_peers = capable
-        .filter_map(|peer| {
-            let id = NodeId::from_slice(&peer.node_id).ok()?;
-            Some((id, routes::Node { address: *peers.get(&id)?, has_task_ports: peer.supports_task_ports }))
-        })
-        .collect();
     for service in &set.mesh_services {
         let tasks = tasks.get(&service.service_id[..]).map_or(&[][..], Vec::as_slice);
         let firewalled: BTreeSet<_> = service.firewalled_ports.iter().map(|port| (port.published, &port.protocol)).collect();
@@ -82,7 +74,7 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
                         let backends = if route.is_redirect() {
                             Vec::new()
                         } else {
-                            routes::backends(local_backends(&route, tasks), service, wire, &route_peers)
+                            routes::backends(local_backends(&route, tasks), service, wire, &peers)
                         };
                         out.routes.push(RouteBackends { route, service: service.name.clone(), backends });
                     }

@@ -18,12 +18,6 @@ pub struct RouteBackends {
     pub backends: Vec<Backend>,
 }
 
-/// Another node that takes the connections of proxies.
-pub(super) struct Node {
-    pub(super) address: MeshAddress,
-    pub(super) has_task_ports: bool,
-}
-
 /// The backends of a route: the `local` ones, and those of `service` that are among the `nodes`. Those are single tasks where each has a
 /// mesh port, and otherwise the node.
 ///
@@ -32,13 +26,13 @@ pub(super) fn backends(
     mut local: Vec<Backend>,
     service: &v1::MeshService,
     route: &v1::MeshRoute,
-    nodes: &BTreeMap<NodeId, Node>,
+    nodes: &BTreeMap<NodeId, MeshAddress>,
 ) -> Vec<Backend> {
     for backend in service.backends.iter().filter(|backend| backend.serving > 0) {
         let Some(node) = NodeId::from_slice(&backend.node_id).ok().and_then(|id| nodes.get(&id)) else { continue };
-        let at = |port: u32| Some(SocketAddr::new(node.address.v4(), u16::try_from(port).ok()?));
+        let at = |port: u32| Some(SocketAddr::new(node.v4(), u16::try_from(port).ok()?));
         let tasks: Vec<&v1::TaskPort> = route.task_ports.iter().filter(|task| task.serving && task.node_id == backend.node_id).collect();
-        if node.has_task_ports && tasks.len() == backend.serving as usize {
+        if tasks.len() == backend.serving as usize {
             local.extend(tasks.into_iter().filter_map(|port| {
                 let task = task_key(&port.task_id);
                 Some(Backend { address: at(port.mesh_port)?, weight: 1, generation: task, draining: false, task })

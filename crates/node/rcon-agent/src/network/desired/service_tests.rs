@@ -228,7 +228,6 @@ impl Cluster {
     fn routed(mut self) -> Self {
         self.set.mesh_services[0].ports.clear();
         self.set.mesh_services[0].routes = vec![v1::MeshRoute { route: Some(route(9000)), mesh_port: 61_000, ..Default::default() }];
-        self.set.mesh_peers.iter_mut().for_each(|peer| peer.supports_routes = true);
         self.set.ingress = Some(v1::IngressAssignment::default());
         self
     }
@@ -258,28 +257,24 @@ fn an_old_task_keeps_the_port_that_its_route_had() {
 }
 
 #[test]
-fn the_proxy_drains_a_withdrawing_node_and_never_dials_one_of_an_older_release() {
+fn the_proxy_drains_a_withdrawing_node() {
     let mut cluster = Cluster::new().routed();
     cluster.set.mesh_services[0].backends =
         [2, 3].map(|node| v1::MeshBackend { node_id: id(node), serving: node.into(), ..Default::default() }).to_vec();
     assert_eq!(cluster.route_backends(), ["100.112.0.2:61000 x2", "100.112.0.3:61000 x3"]);
     cluster.set.mesh_services[0].backends[0].withdrawing = true;
     assert_eq!(cluster.desired().routes[0].backends.iter().map(|backend| backend.draining).collect::<Vec<_>>(), [true, false]);
-    cluster.set.mesh_peers[1].supports_routes = false;
-    assert_eq!(cluster.route_backends(), ["100.112.0.2:61000 x2"]);
 }
 
 #[test]
-fn a_sticky_route_has_a_backend_for_each_task_unless_its_node_is_older() {
+fn a_sticky_route_has_a_backend_for_each_task() {
     let mut cluster = Cluster::new().serving(11, OWN).serving(12, OWN).routed();
     let port = |(task, node, mesh_port)| v1::TaskPort { task_id: id(task), node_id: id(node), mesh_port, serving: true };
     let service = &mut cluster.set.mesh_services[0];
     service.backends = vec![v1::MeshBackend { node_id: id(2), serving: 2, ..Default::default() }];
     service.routes[0].task_ports = [(11, OWN, 61_001), (12, OWN, 61_002), (13, 2, 61_001), (14, 2, 61_002)].map(port).into();
-    service.routes[0].route = Some(v1::Route { sticky: true, ..route(9000) });
-    service.routes[0].conceal();
-    assert_eq!(cluster.route_backends()[2..], ["100.112.0.2:61000 x2"]);
-    cluster.set.mesh_peers[0].supports_task_ports = true;
+    service.routes[0].route = Some(v1::Route { sticky: true, host: "CONCEALED 61000".into(), ..route(9000) });
+    service.routes[0].concealed_host = "shop.example.org".into();
     assert_eq!(cluster.route_backends()[2..], ["100.112.0.2:61001 x1", "100.112.0.2:61002 x1"]);
     let desired = cluster.desired();
     assert_eq!(desired.routes[0].route.host, "shop.example.org");

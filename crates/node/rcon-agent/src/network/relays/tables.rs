@@ -99,14 +99,13 @@ mod tests {
             data_address: vec![192, 0, 2, number].into(),
             wireguard_public_key: vec![number; 32].into(),
             vtep_address: vec![100, 96, 0, number].into(),
-            supports_relay: true,
             ..Default::default()
         }
     }
 
     /// The assignments of node 1, which has these backends in the routing mesh.
     fn set(needs_relay: bool, mesh_peers: Vec<v1::Peer>) -> v1::Assignments {
-        let description = Some(v1::NodeDescription { feature_level: relays::RELAYS_LEVEL, needs_relay, ..Default::default() });
+        let description = Some(v1::NodeDescription { needs_relay, ..Default::default() });
         let backends =
             mesh_peers.iter().map(|peer| v1::MeshBackend { node_id: peer.node_id.clone(), serving: 1, ..Default::default() }).collect();
         let ports = vec![v1::ServicePort { protocol: "tcp".to_owned(), target: 80, published: 80, ..Default::default() }];
@@ -135,8 +134,8 @@ mod tests {
 
     #[test]
     fn each_peer_gets_its_endpoint_either_from_the_tunnels_tables_or_from_peer_paths() {
-        let peers = vec![peer(2), v1::Peer { needs_relay: true, ..peer(3) }, v1::Peer { supports_relay: false, ..peer(4) }];
-        for (needs_relay, managed) in [(false, &[3][..]), (true, &[2, 3][..])] {
+        let peers = vec![peer(2), v1::Peer { needs_relay: true, ..peer(3) }, peer(4)];
+        for (needs_relay, managed) in [(false, &[3][..]), (true, &[2, 3, 4][..])] {
             let (tunnel, paths) = tables(&set(needs_relay, peers.clone()));
             let without_endpoint = tunnel.peers.iter().filter(|peer| peer.endpoint.is_none()).map(|peer| peer.vtep.octets()[3]);
             assert_eq!((tunnel.peers.len(), without_endpoint.collect::<Vec<_>>()), (3, managed.to_vec()));

@@ -22,7 +22,7 @@ pub async fn probe_ports(net: &HostNet, desired: &HostNetwork, set: &v1::Assignm
     let ports = desired.mesh.iter().flat_map(|mesh| &mesh.ports).filter(is_of_service).take(MAX_PORTS);
     let probes: Vec<_> = ports.map(|port| probe_port(net, desired, port)).collect();
     let routes = service.routes.iter().take(if set.ingress.is_some() { MAX_PORTS } else { 0 });
-    let route_probes: Vec<_> = routes.map(|route| probe_route(net, desired, route, route_nodes(desired, set, service))).collect();
+    let route_probes: Vec<_> = routes.map(|route| probe_route(net, desired, route, route_nodes(desired, service))).collect();
     let (mut facts, routes) = tokio::join!(join_all(probes), join_all(route_probes));
     facts.extend(routes.into_iter().flatten());
     facts
@@ -43,9 +43,8 @@ async fn probe_route(
 }
 
 /// The other nodes that the proxy may send the requests of a service to, with their serving tasks.
-fn route_nodes(desired: &HostNetwork, set: &v1::Assignments, service: &v1::MeshService) -> Vec<(MeshAddress, u32)> {
+fn route_nodes(desired: &HostNetwork, service: &v1::MeshService) -> Vec<(MeshAddress, u32)> {
     let node = |backend: &v1::MeshBackend| {
-        set.mesh_peers.iter().find(|peer| peer.node_id == backend.node_id && peer.supports_routes)?;
         let peer = desired.networks.get(&MESH_NETWORK)?.remote.get(&EndpointId::from_slice(&backend.node_id).ok()?)?;
         Some((peer.addresses.iter().copied().find_map(MeshAddress::from_v4)?, backend.serving))
     };

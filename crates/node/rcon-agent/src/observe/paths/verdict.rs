@@ -8,7 +8,7 @@ use std::{
 use rcon_proto::{
     Bytes,
     reachability::are_behind_different_nats,
-    relays::{RELAYS_LEVEL, is_managed},
+    relays::is_managed,
     v1::{self, MissingPath, missing_path::Cause, peer_path::Kind},
 };
 
@@ -158,15 +158,16 @@ impl Judge<'_> {
 
     /// Why there is no tunnel to a peer.
     fn cause(&self, peer: &v1::Peer, chosen: Option<&v1::PeerPath>) -> MissingPath {
+        let port = self.set.cluster.as_ref().map_or(0, |cluster| cluster.encrypted_port);
         if !is_managed(self.own, peer) {
-            return self.unmanaged_cause(peer);
+            let hint = format!("allow UDP port {port} between them; otherwise they turn to a relay after 10 s");
+            return MissingPath::new(Cause::NoHandshake, "they have no WireGuard session", hint);
         }
         let own = self.own.description.as_ref().map_or("", |description| &description.hostname);
         if let Some(error) = &self.facts.helper_error {
             let reason = format!("`rcond peer-paths` does not work on node {own}: {error}");
             return MissingPath::new(Cause::HelperFailed, reason, format!("run `rconctl doctor` on {own}, and see the log of its rcond"));
         }
-        let port = self.set.cluster.as_ref().map_or(0, |cluster| cluster.encrypted_port);
         if chosen.is_some_and(|path| path.rtt_us.is_some()) {
             let hint = format!("allow UDP port {port} on both nodes, also on the loopback interface, where relayed packets arrive");
             return MissingPath::new(Cause::NoHandshake, "they answer probes, but have no WireGuard session", hint);
@@ -185,20 +186,6 @@ impl Judge<'_> {
         }
         missing
     }
-
-    fn unmanaged_cause(&self, peer: &v1::Peer) -> MissingPath {
-        let (level, port) = self.set.cluster.as_ref().map_or((0, 0), |cluster| (cluster.feature_level, cluster.encrypted_port));
-        let old = (!peer.supports_relay).then_some(peer.hostname.as_str());
-        if let Some(missing) = MissingPath::without_relays(level, old).filter(|_| self.is_behind_another_nat(peer)) {
-            return missing;
-        }
-        let relay = match old {
-            _ if level < RELAYS_LEVEL => format!("a relay would need feature level {RELAYS_LEVEL}: upgrade the managers"),
-            Some(node) => format!("a relay would need a newer rcond on {node}"),
-            None => "otherwise they turn to a relay after 10 s".to_owned(),
-        };
-        MissingPath::new(Cause::NoHandshake, "they have no WireGuard session", format!("allow UDP port {port} between them; {relay}"))
-    }
 }
 
 #[cfg(test)]
@@ -211,21 +198,20 @@ mod tests {
 
     /// The assignments of h2, which shares one network with h3. Both are behind NAT, and h1 is the relay.
     fn assignments(encrypted: bool) -> v1::Assignments {
-        let description =
-            v1::NodeDescription { hostname: "h2".into(), feature_level: 6, behind_nat: true, needs_relay: true, ..Default::default() };
+        let description = v1::NodeDescription { hostname: "h2".into(), behind_nat: true, needs_relay: true, ..Default::default() };
         let spec = v1::NetworkSpec { name: "backend".into(), encrypted, ..Default::default() };
         let endpoints = [2, 3].map(|node| v1::Endpoint { node_id: id(node), ..Default::default() }).into();
         let peer = v1::Peer { node_id: id(3), hostname: "h3".into(), state: v1::NodeState::Ready.into(), ..Default::default() };
         let relay = v1::Relay { node_id: id(1), hostname: "h1".into(), ..Default::default() };
         v1::Assignments {
             node: Some(v1::Node { id: id(2), description: Some(description), ..Default::default() }),
-            cluster: Some(v1::ClusterView { feature_level: 6, encrypted_port: 51820, ..Default::default() }),
+            cluster: Some(v1::ClusterView { encrypted_port: 51820, ..Default::default() }),
             networks: vec![v1::NetworkAssignment {
                 network: Some(v1::Network { spec: Some(spec), ..Default::default() }),
                 endpoints,
                 mtu: 0,
             }],
-            peers: vec![v1::Peer { behind_nat: true, needs_relay: true, supports_relay: true, ..peer }],
+            peers: vec![v1::Peer { behind_nat: true, needs_relay: true, ..peer }],
             relays: Some(v1::Relays { port: 51821, nodes: vec![relay], members: Vec::new() }),
             ..Default::default()
         }
@@ -287,14 +273,13 @@ mod tests {
     #[test]
     fn an_unmanaged_pair_is_direct_while_it_has_a_session() {
         let mut set = assignments(true);
-        set.peers[0].supports_relay = false;
+        set.peers[0].needs_relay = false;
+        set.node.as_mut().unwrap().description.as_mut().unwrap().needs_relay = false;
         let with_session = Facts { helpers: Default::default(), ..facts(Kind::None, "") };
         let without = Facts { helpers: Default::default(), sessions: BTreeMap::new(), ..facts(Kind::None, "") };
         assert_eq!(outcome(&set, &with_session), ("direct".to_owned(), vec![]));
-        assert_eq!(outcome(&set, &without).1, [Cause::OldNode]);
+        assert_eq!(outcome(&set, &without).1, [Cause::NoHandshake]);
         assert_eq!(outcome(&set, &Facts::default()).1, [Cause::NoHandshake]);
-        set.cluster = None;
-        assert_eq!(outcome(&set, &without).1, [Cause::FeatureLevel]);
         set.peers[0].state = v1::NodeState::Down.into();
         assert_eq!(outcome(&set, &with_session), ("none".to_owned(), vec![]), "that it is down is reported elsewhere");
     }

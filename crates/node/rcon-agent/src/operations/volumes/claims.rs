@@ -7,7 +7,7 @@ use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 use tracing::{debug, warn};
 
 use super::Volumes;
-use crate::cluster::volume_inventory::{NO_CLAIM, has_copy_ids, node_volume};
+use crate::cluster::volume_inventory::{NO_CLAIM, node_volume};
 
 const EMPTIED_ON_PURPOSE: &str = "a service that empties it needs the volume label rcon.may-be-empty=true";
 
@@ -63,7 +63,7 @@ impl Volumes {
 
     /// Before each start. A global service has no claims, so only its node can tell that a volume that it writes to has lost its files.
     pub(crate) async fn check_global(&self, template: &v1::Template, task: &v1::Task, set: &v1::Assignments) -> Result<(), Failure> {
-        let Some(node) = set.node.as_ref().filter(|_| template.mode() == v1::ServiceMode::Global && has_copy_ids(set)) else {
+        let Some(node) = set.node.as_ref().filter(|_| template.mode() == v1::ServiceMode::Global) else {
             return Ok(());
         };
         let written = template.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(|(mount, _)| !mount.read_only);

@@ -101,15 +101,16 @@ fn without_a_health_check_a_task_is_starting_until_it_listens_or_its_time_is_ove
         let port = v1::ServicePort { protocol: protocol.into(), target: 80, ..Default::default() };
         assigned(Some(RUNNING)).with(|case| case.ports = vec![port])
     };
-    let (starting, running) = ((Some(TaskState::Starting), READ_SOCKETS), (Some(TaskState::Running), Action::Wait));
+    let starting = (Some(TaskState::Starting), READ_SOCKETS);
+    let running = |pause| (Some(TaskState::Running), Action::ReadSockets { pid: 7, pause });
     assert_eq!(publish("tcp").next(), starting);
     assert_eq!(publish("tcp").sockets(81, 0).next(), starting);
-    assert_eq!(publish("tcp").sockets(80, 0).next(), running);
-    assert_eq!(publish("tcp").with(|case| case.observed.since_start = TASK_LISTEN).next(), running);
-    assert_eq!(publish("tcp").health(HealthStatus::Healthy).next(), running);
-    assert_eq!(publish("udp").next(), running);
+    assert_eq!(publish("tcp").sockets(80, 0).next(), running(LISTENER_POLL.0));
+    assert_eq!(publish("tcp").sockets(81, 0).with(|case| case.observed.since_start = TASK_LISTEN).next(), running(SOCKET_POLL.1));
+    assert_eq!(publish("tcp").sockets(81, 0).health(HealthStatus::Healthy).next(), running(SOCKET_POLL.1));
+    assert_eq!(publish("udp").next(), (Some(TaskState::Running), Action::Wait));
     let routed = assigned(Some(RUNNING)).with(|case| case.routes = vec![v1::Route { port: 80, ..Default::default() }]);
-    assert_eq!((routed.next(), routed.sockets(80, 0).next()), (starting, running));
+    assert_eq!((routed.next(), routed.sockets(80, 0).next()), (starting, running(LISTENER_POLL.0)));
 }
 
 /// With a route to port 80, for which the leader allows 30 s.
@@ -119,7 +120,7 @@ fn routed(case: Case, required_ports: &[u32], age_s: u64) -> Case {
     case.with(|case| {
         case.routes = vec![v1::Route { port: 80, ..Default::default() }];
         case.task.origin = Some(v1::TaskOrigin { listen_wait, ..Default::default() });
-        (case.observed.can_report_ports, case.observed.since_start) = (true, Duration::from_secs(age_s));
+        case.observed.since_start = Duration::from_secs(age_s);
     })
 }
 
@@ -175,7 +176,7 @@ fn a_healthy_standby_awaits_inherited_ports_only_briefly() {
 
 #[test]
 fn an_internal_task_without_listeners_runs_at_once_and_reports_nothing_more() {
-    let case = on_overlay(assigned(Some(RUNNING))).with(|case| case.observed.can_report_ports = true);
+    let case = on_overlay(assigned(Some(RUNNING)));
     assert_eq!(case.next().0, Some(TaskState::Running));
     assert_eq!(case.clone().with(|case| case.observed.sockets = Some(Sockets::default())).step(), case.step());
 }
@@ -241,13 +242,6 @@ fn an_unhealthy_task_without_a_network_is_reported_and_stopped_at_once() {
     let case = serving(Some(RUNNING)).health(HealthStatus::Unhealthy);
     assert!(case.step().status.unwrap().withdrawn);
     assert_eq!(case.next().1, Action::Stop);
-}
-
-#[test]
-fn no_withdrawal_is_awaited_from_managers_that_cannot_make_one() {
-    let case = on_overlay(serving(Some(RUNNING))).with(|case| case.observed.can_withdraw = false);
-    assert_eq!(case.clone().health(HealthStatus::Unhealthy).next(), (None, Action::Stop));
-    assert_eq!(case.with(|case| case.observed.withdrawal_requested = true).sockets(80, 0).next(), (None, Action::Wait));
 }
 
 #[test]
