@@ -48,7 +48,7 @@ pub struct Member {
     pub is_ready: bool,
     /// Where managers see it, if that is none of its own addresses: nobody can call it, but whoever its router lets in.
     pub translated: Option<IpAddr>,
-    /// The key that its certificates are for; managers of feature level 1 do not say.
+    /// The key that its certificates are for.
     pub key_digest: Option<[u8; 32]>,
 }
 
@@ -198,7 +198,7 @@ impl Members {
 
     /// Whether a node is a member now. A new one is not known yet, so a no is asked for again.
     async fn knows(&self, peer: &PeerIdentity) -> Result<bool, Failure> {
-        let is_it = |member: &Member| member.id == peer.node_id && member.key_digest.is_none_or(|key| key == peer.public_key_digest);
+        let is_it = |member: &Member| member.id == peer.node_id && member.key_digest == Some(peer.public_key_digest);
         let is_there = |members: &[Member]| members.iter().any(is_it);
         Ok(is_there(&self.get(false).await.ok_or_else(no_manager)?) || is_there(&self.get(true).await.ok_or_else(no_manager)?))
     }

@@ -132,10 +132,7 @@ async fn ask(view: &View, asked: v1::FindNeededVolumesRequest) -> Result<v1::Fin
     let answer = view
         .link
         .ask("which volumes services need", asked, |mut manager, request| async move { manager.find_needed_volumes(request).await });
-    in_time(Box::pin(answer)).await.map_err(|failure| match failure.kind {
-        FailureKind::Unimplemented => Failure::new(failure.kind, "the managers are too old to say which volumes services need"),
-        _ => failure,
-    })
+    in_time(Box::pin(answer)).await
 }
 
 async fn in_time<T>(answer: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::file::{self, Durability};
 
-/// The addresses to return to from aliases. A file of its own, because earlier releases refuse unknown settings.
+/// The addresses to return to from aliases.
 pub(super) const LOST_ADDRESSES: &str = "agent/lost-addresses.json";
 
 /// A node's addresses.

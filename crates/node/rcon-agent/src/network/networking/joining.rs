@@ -77,8 +77,7 @@ impl Networking {
         let leased = link.ask("for an address", asked, |mut manager, request| async move { manager.attach(request).await }).await;
         let leased =
             leased.map_err(|failure| failure.during(format!("could not attach container `{name}` to network `{}`", requested.network)))?;
-        let joined = match has_mac(&leased, requested).and_then(|()| door(&leased)).and_then(|door| self.keep(joining, door, |_| Ok(None)))
-        {
+        let joined = match door(&leased).and_then(|door| self.keep(joining, door, |_| Ok(None))) {
             Ok(attached) => self.arrive(joining, &attached).await,
             Err(failure) => Err(failure),
         };
@@ -260,17 +259,6 @@ fn door(leased: &v1::AttachResponse) -> Result<Door, Failure> {
     let id = convert::id::<rcon_types::id::NetworkKind>("network", &network.id)
         .map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("the manager's response is malformed"))?;
     Ok(Door { id, name: network.spec.unwrap_or_default().name, has_names: true })
-}
-
-/// Managers of feature level 1 pass over a wish for a MAC address.
-fn has_mac(leased: &v1::AttachResponse, requested: &Requested) -> Result<(), Failure> {
-    match (requested.mac, &leased.endpoint) {
-        (Some(mac), Some(endpoint)) if endpoint.mac[..] != mac.0 => {
-            Err(Failure::new(FailureKind::Unimplemented, "the managers are too old for --mac-address")
-                .hint("upgrade rcond on every manager"))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn already_there(name: &ContainerName, requested: &Requested) -> Failure {

@@ -68,9 +68,6 @@ impl Networking {
         };
         let link = self.link(&attached.network_name)?;
         let answer = link.ask("to rename an endpoint", asked, |mut manager, request| async move { manager.attach(request).await }).await?;
-        if answer.endpoint.is_some_and(|endpoint| endpoint.name != name.as_str()) {
-            return Err(Failure::new(FailureKind::Unimplemented, "the managers are older than this host"));
-        }
         Ok(answer.revision)
     }
 }

@@ -7,7 +7,6 @@ use rcon_proto::v1::{self, denial_gap::Cause};
 use rcon_rpc::{
     Channel,
     batches::{self, Batches},
-    status::is_unknown_method,
     status_to_failure,
     tonic::{Request, Response, Status},
     v1::{denial_tally_client::DenialTallyClient, denials_server::DenialsHandler},
@@ -45,13 +44,9 @@ impl DenialsService {
     }
 }
 
-/// A node of a release without network policy has denied nothing.
 async fn read_tally(channel: Channel, asked: v1::DenialsRequest) -> Result<v1::NodeDenials, Status> {
     let mut client = DenialTallyClient::new(channel);
-    match Box::pin(batches::collect(client.read(asked))).await {
-        Err(status) if is_unknown_method(&status) => Ok(v1::NodeDenials::default()),
-        answer => answer,
-    }
+    Box::pin(batches::collect(client.read(asked))).await
 }
 
 /// `is_alone`: the other nodes could not be listed. An unknown subject is an error, as its empty list would pass for a clean audit.

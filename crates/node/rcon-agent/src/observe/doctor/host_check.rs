@@ -74,7 +74,7 @@ pub async fn check_host(net: &HostNet, peers: &Peers) -> Result<v1::HostCheck, F
 async fn call_back(channel: Channel) -> Result<Option<String>, Status> {
     match DiagnosisClient::new(channel).call_back(v1::CallBackRequest {}).await {
         Ok(answer) => Ok(Some(answer.into_inner().error)),
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::NotFound) => Ok(None),
+        Err(status) if status.code() == Code::NotFound => Ok(None),
         Err(status) => Err(status),
     }
 }

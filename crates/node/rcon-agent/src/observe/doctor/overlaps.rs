@@ -10,7 +10,7 @@ use crate::cluster::membership::Membership;
 /// How long the managers may take.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// Empty without a manager, which the doctor reports by itself, and with one of an older release.
+/// Empty without a manager, which the doctor reports by itself.
 pub async fn find(membership: &Membership) -> Vec<String> {
     let Some(view) = membership.view().filter(|view| view.link.current().is_some()) else { return Vec::new() };
     let asking = view.link.ask("for overlapping networks", v1::FindOverlapsRequest {}, |mut manager, request| async move {

@@ -32,7 +32,7 @@ pub struct PathChecker<'a> {
 }
 
 impl PathChecker<'_> {
-    /// Nodes that do not answer, as those of older releases, add nothing to the prediction.
+    /// Nodes that do not answer add nothing to the prediction.
     ///
     /// # Errors
     /// When this host is no manager, or a service does not exist.

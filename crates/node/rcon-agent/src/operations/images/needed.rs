@@ -89,10 +89,7 @@ impl Images {
             let answer = view
                 .link
                 .ask("which images services need", asked, |mut manager, request| async move { manager.find_needed_images(request).await });
-            let found = answer.await.map_err(|failure| match failure.kind {
-                FailureKind::Unimplemented => Failure::new(failure.kind, "the managers are too old to say which images services need"),
-                _ => failure,
-            })?;
+            let found = answer.await?;
             needed.is_confirmed &= found.is_confirmed;
             needed.images.extend(found.images.into_iter().filter_map(|image| Some((image.id.parse::<ImageId>().ok()?, image))));
         }

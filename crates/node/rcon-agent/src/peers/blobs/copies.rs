@@ -168,7 +168,7 @@ impl ImageCopies {
         if self.transfers.store().index_platforms(name).is_empty() || self.has(member, name).await? {
             return Ok(());
         }
-        let message = format!("node `{}` has not kept the images of all architectures; upgrade its rcond", member.hostname);
+        let message = format!("node `{}` has not kept the images of all architectures", member.hostname);
         Err(Failure::new(FailureKind::FailedPrecondition, message))
     }
 

@@ -84,12 +84,6 @@ impl BlobsHandler for BlobsService {
             if platform.is_some_and(|wanted| wanted.architecture() != image.platform.architecture()) {
                 return None;
             }
-            // An older node would fetch the image, and then not find it by the digest of its task.
-            let pin = asked.image.parse::<rcon_image::ImageName>().ok().and_then(|name| name.digest);
-            let is_alias = |pin: Digest| pin != image.manifest && !image.digests.iter().any(|known| known.digest == pin);
-            if pin.is_some_and(is_alias) && !asked.accepts_alias {
-                return None;
-            }
             let manifest_bytes = store.content().size(&image.manifest).ok()?;
             Some(v1::FindImageResponse {
                 manifest: image.manifest.to_bytes().to_vec().into(),

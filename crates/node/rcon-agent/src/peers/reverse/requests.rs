@@ -13,11 +13,7 @@ use futures::{
 };
 use rcon_identity::KeyDigest;
 use rcon_proto::v1::{OfferRequest, WatchOfferRequests};
-use rcon_rpc::{
-    Channel,
-    tonic::{Code, Status},
-    v1::reverse_dial_client::ReverseDialClient,
-};
+use rcon_rpc::{Channel, tonic::Status, v1::reverse_dial_client::ReverseDialClient};
 use rcon_types::{Backoff, MutexExt, NodeId};
 use tokio::{
     sync::{mpsc, watch},
@@ -95,14 +91,12 @@ pub(super) async fn follow(link: &ManagerLink, until: &watch::Sender<Instant>) {
     }
 }
 
-/// Returns only if the manager's release has no such call.
+/// Never returns.
 async fn keep_watching(channel: Channel, until: &watch::Sender<Instant>) {
     let mut pause = RETRY;
     loop {
-        match watch_once(channel.clone(), until).await {
-            Err(status) if status.code() == Code::Unimplemented => return,
-            ended => debug!(?ended, "the watch for requests of reverse connections ended"),
-        }
+        let ended = watch_once(channel.clone(), until).await;
+        debug!(?ended, "the watch for requests of reverse connections ended");
         sleep(pause.advance()).await;
     }
 }

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use rcon_image::{ImageName, RepositoryDigest};
 use rcon_proto::v1;
 use rcon_rpc::{batches::collect, tonic::Response};
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, NodeId};
 use tokio::{
     sync::broadcast::{
         Receiver,
@@ -39,7 +39,7 @@ impl ImageCopies {
             let managers = assignments.borrow_and_update().managers.clone();
             let pause = Box::pin(self.check_due(&mut schedule)).await.unwrap_or_else(|failure| {
                 debug!(%failure, "could not list the images of services");
-                if failure.kind == FailureKind::Unimplemented { RECHECK } else { RETRY }
+                RETRY
             });
             let managers_changed = async { assignments.wait_for(|set| set.managers != managers).await.is_ok() };
             let nodes_changed = tokio::select! {
