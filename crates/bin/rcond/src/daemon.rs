@@ -22,7 +22,6 @@ use tracing::{info, warn};
 
 use crate::{
     config::{Config, StorageSetting},
-    control::LocalControl,
     data_mount::{DataMount, SavedRecord, refuse_outdated_copy},
     docker_sockets::DockerSockets,
     host_details,
@@ -110,11 +109,10 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         details: host_details::describe(&config, &engine),
     })
     .await?;
-    let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };
     let services = LocalServices { node: node.clone(), refusal: agent.no_manager_here().into() };
     let routes = agent
         .routes()
-        .add_service(ControlServer::new(control))
+        .add_service(Named::<ControlServer<()>, _>::new(services.clone()))
         .add_service(Named::<AlertsServer<()>, _>::new(services.clone()))
         .add_service(Named::<SecretsServer<()>, _>::new(services.clone()))
         .add_service(Named::<CertificatesServer<()>, _>::new(services.clone()))

@@ -1,5 +1,5 @@
-//! The gRPC services `Services`, `Secrets` and `Certificates` on the local socket. Calls are passed on by path, without decoding them, to
-//! the manager in this process.
+//! The gRPC services of managers on the local socket: `Control`, `Services`, `Secrets`, `Certificates` and `Alerts`. Calls are passed on by
+//! path, without decoding them, to the manager in this process.
 
 use std::{
     convert::Infallible,
@@ -26,7 +26,10 @@ use rcon_types::Failure;
 
 use crate::node::Node;
 
-/// Services, secrets, configs and the certificates of routes from this host.
+/// The calls after whose success this manager's keys must be locked, or unlocked, as the cluster says.
+const AUTOLOCK_CALLS: [&str; 2] = ["/rcon.v1.Control/UpdateCluster", "/rcon.v1.Control/GetUnlockKey"];
+
+/// Cluster administration from this host.
 #[derive(Clone)]
 pub struct LocalServices {
     /// Has the manager in this process.
@@ -38,11 +41,17 @@ pub struct LocalServices {
 impl LocalServices {
     async fn forward(self, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let mut channel = self.node.channel().ok_or_else(|| (self.refusal)())?;
+        let follows_lock = AUTOLOCK_CALLS.contains(&request.uri().path());
         let sent = async {
             poll_fn(|context| channel.poll_ready(context)).await?;
             channel.call(request).await
         };
-        sent.await.map_err(|error| status_to_failure(Status::from_error(Box::new(error))))
+        let response = sent.await.map_err(|error| status_to_failure(Status::from_error(Box::new(error))))?;
+        // The headers of a unary call come when it is done, and have a status only if it has failed.
+        if follows_lock && !response.headers().contains_key("grpc-status") {
+            self.node.follow_lock().await;
+        }
+        Ok(response)
     }
 }
 

@@ -15,7 +15,6 @@
 
 mod attributes;
 mod config;
-mod control;
 mod daemon;
 mod data_mount;
 mod docker_sockets;
