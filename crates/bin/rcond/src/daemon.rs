@@ -234,12 +234,3 @@ fn cgroup_version() -> &'static str {
     let unified = fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").is_ok_and(|controllers| controllers.contains("memory"));
     if unified { "2" } else { "1" }
 }
-
-#[cfg(test)]
-mod tests {
-    /// Compiles only while the method is public, with the one argument that it has in release cfc7348.
-    #[test]
-    fn another_crate_can_fill_the_diagnosis_service() {
-        let _fill = |service: &rcon_agent::DiagnosisService, parts| service.fill(parts);
-    }
-}

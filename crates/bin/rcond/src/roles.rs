@@ -146,9 +146,6 @@ struct IngressFlags {
     /// Network namespace of the overlay networks
     #[arg(long)]
     namespace: PathBuf,
-    /// Ignored; accepted for compatibility
-    #[arg(long = "namespace-id", value_name = "INODE")]
-    _namespace_id: Option<u64>,
     /// Directory of the access log; without it none is written
     #[arg(long)]
     access_log: Option<PathBuf>,

@@ -29,7 +29,7 @@ pub const DEFAULT_HOST: &str = "*";
 #[serde(default)]
 pub struct Tables {
     /// The routes of all services.
-    #[serde(with = "wire")]
+    #[serde(deserialize_with = "wire::deserialize")]
     pub routes: Vec<Route>,
     /// The certificates of the routes' hosts.
     pub certificates: Vec<Certificate>,
@@ -67,7 +67,7 @@ pub struct Route {
     pub h2c: bool,
     /// Empty while no task is serving.
     pub backends: Vec<Backend>,
-    /// A proxy of a release without options answers 503 for a route that has any.
+    /// What it does besides forwarding.
     #[serde(skip_serializing_if = "is_default")]
     pub options: RouteOptions,
 }

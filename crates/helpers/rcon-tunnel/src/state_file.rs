@@ -27,7 +27,7 @@ impl StateFile {
         Self { path, whole: None }
     }
 
-    /// Stores tables. An older release reads only the first file, so that always has the current peers.
+    /// Stores tables. The first file always has the current peers.
     pub(crate) fn save(&mut self, tables: Tables) -> Result<(), TunnelError> {
         let limit = tables.networks.iter().map(|network| network.stations.len()).sum::<usize>() / STATIONS_PER_CHANGE;
         // With a higher revision, an update that a crash has left behind does not fit the next whole tables.

@@ -70,7 +70,7 @@ pub async fn status(stream: &mut UnixStream) -> Result<Status, TunnelClientError
 /// The same without the idle peers.
 ///
 /// # Errors
-/// When the tunnel does not answer, or is too old to know the request.
+/// When the tunnel does not answer.
 pub async fn active_status(stream: &mut UnixStream) -> Result<Status, TunnelClientError> {
     match ask(stream, Command::ActiveStatus).await? {
         Reply::Status(status) => Ok(*status),
@@ -81,7 +81,7 @@ pub async fn active_status(stream: &mut UnixStream) -> Result<Status, TunnelClie
 /// Changes the tables in force; packets follow the result when this returns.
 ///
 /// # Errors
-/// When the tunnel has other tables than the update's base, does not answer, or is too old to know the request.
+/// When the tunnel has other tables than the update's base, or does not answer.
 pub async fn update_tables(stream: &mut UnixStream, update: TablesUpdate) -> Result<(), TunnelClientError> {
     match ask(stream, Command::UpdateTables(Box::new(update))).await? {
         Reply::Applied { .. } => Ok(()),
@@ -92,7 +92,7 @@ pub async fn update_tables(stream: &mut UnixStream, update: TablesUpdate) -> Res
 /// Chooses whether sessions are kept only while there is traffic.
 ///
 /// # Errors
-/// When the tunnel does not answer, or is too old to know the request.
+/// When the tunnel does not answer.
 pub async fn set_on_demand(stream: &mut UnixStream, on_demand: bool) -> Result<(), TunnelClientError> {
     match ask(stream, Command::SetOnDemand(on_demand)).await? {
         Reply::OnDemandSet => Ok(()),
@@ -103,7 +103,7 @@ pub async fn set_on_demand(stream: &mut UnixStream, on_demand: bool) -> Result<(
 /// Gives peers new endpoints.
 ///
 /// # Errors
-/// When the tunnel does not answer, or is too old to know the request.
+/// When the tunnel does not answer.
 pub async fn set_endpoints(stream: &mut UnixStream, endpoints: Vec<Endpoint>) -> Result<(), TunnelClientError> {
     match ask(stream, Command::SetEndpoints(endpoints)).await? {
         Reply::EndpointsSet => Ok(()),

@@ -79,7 +79,7 @@ pub struct DnsUpdate {
     pub base_revision: u64,
     /// Networks that are new or different; `None` removes one.
     pub networks: BTreeMap<String, Option<DnsNetwork>>,
-    /// The hosts that come and go on other networks, whose hosts are sorted. An older server refuses an update that has any.
+    /// The hosts that come and go on other networks, whose hosts are sorted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<String, Difference<DnsHost>>,
     /// Containers that are new or different, or may have a new namespace; `None` removes one.
@@ -160,7 +160,7 @@ impl DnsSnapshot {
     }
 }
 
-/// The name of the SRV records for one port of a service. Ports travel in names, since older servers refuse unknown fields.
+/// The name of the SRV records for one port of a service. The DNS server learns of ports only by such names.
 #[must_use]
 pub fn srv_name(port: u16, protocol: &str, service: &str) -> String {
     format!("_{port}._{protocol}.{service}")

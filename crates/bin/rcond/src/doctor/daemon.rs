@@ -26,7 +26,7 @@ pub enum Daemon {
     NeverStarted,
     /// It does not answer, for this reason.
     Silent(String),
-    /// It answers. The check of the host may have failed, as with an older daemon. A manager also has a finding on its quorum.
+    /// It answers. The check of the host may have failed. A manager also has a finding on its quorum.
     Running(Box<v1::InfoResponse>, Result<Box<v1::HostCheck>, String>, Option<Box<Finding>>),
 }
 

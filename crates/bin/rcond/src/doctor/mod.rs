@@ -43,7 +43,7 @@ pub struct DoctorFlags {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     /// The control, VXLAN and WireGuard ports of the cluster that this host is about to join
-    // `swarm provision` sets the variable, which older releases ignore.
+    // `swarm provision` sets the variable.
     #[arg(long, hide = true, env = "RCON_CLUSTER_PORTS", value_delimiter = ',')]
     cluster_ports: Vec<u16>,
 }

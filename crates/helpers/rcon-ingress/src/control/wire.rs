@@ -1,25 +1,15 @@
-//! Routes on the control socket, in a form that is safe for a proxy of a release without options.
-//!
-//! Such a proxy gets tables while it drains after an upgrade, and ignores fields that it does not know. So a route with options has its
-//! backends in such a field, and that proxy answers 503. Leaving the route out would send its requests to a route with a shorter path.
+//! Reads the routes of a predecessor of release 0.3.0, which exports the backends of a route with options in a field of their own.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
 
-use super::{Backend, Route, is_default};
+use super::{Backend, Route};
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct WireRoute {
     #[serde(flatten)]
     route: Route,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     backends_with_options: Vec<Backend>,
-}
-
-pub(super) fn serialize<S: Serializer>(routes: &[Route], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(routes.iter().cloned().map(|mut route| {
-        let backends_with_options = if is_default(&route.options) { Vec::new() } else { std::mem::take(&mut route.backends) };
-        WireRoute { route, backends_with_options }
-    }))
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Route>, D::Error> {
@@ -38,14 +28,13 @@ mod tests {
     use crate::control::{RouteOptions, Tables};
 
     #[test]
-    fn a_proxy_without_options_sees_no_backend_of_a_route_that_has_some() {
+    fn the_backends_of_a_route_with_options_are_read_from_either_field() {
         let backend = Backend { address: ([127, 0, 0, 1], 80).into(), weight: 1, generation: u64::MAX, draining: false, task: 0 };
-        let allow = RouteOptions { allow: Some(vec!["10.0.0.0/8".parse().unwrap()]), ..RouteOptions::default() };
-        let auth = RouteOptions { auth: Some("staff".to_owned()), ..RouteOptions::default() };
-        let routes = [RouteOptions::default(), allow, auth].map(|options| Route { options, backends: vec![backend], ..Route::default() });
-        let tables = Tables { routes: routes.into(), ..Tables::default() };
-        let sent = serde_json::to_value(&tables).unwrap();
-        assert_eq!([0, 1, 2].map(|index| sent["routes"][index]["backends"].clone()), [json!([backend]), json!([]), json!([])]);
-        assert_eq!(serde_json::from_str::<Tables>(&sent.to_string()).unwrap(), tables);
+        let options = RouteOptions { auth: Some("staff".to_owned()), ..RouteOptions::default() };
+        let tables = Tables { routes: vec![Route { options, backends: vec![backend], ..Route::default() }], ..Tables::default() };
+        let exported = json!({ "routes": [{ "options": { "auth": "staff" }, "backends": [], "backends_with_options": [backend] }] });
+        for text in [serde_json::to_string(&tables).unwrap(), exported.to_string()] {
+            assert_eq!(serde_json::from_str::<Tables>(&text).unwrap(), tables);
+        }
     }
 }

@@ -65,12 +65,9 @@ pub enum Command {
     Stop,
     /// Send to these peers at these addresses from now on, and forget their path MTUs; answered with [`Reply::EndpointsSet`].
     ///
-    /// Unknown keys are ignored. The endpoints are not stored, and a peer that roams is followed as before. An older tunnel answers
-    /// with [`Reply::Failed`].
+    /// Unknown keys are ignored. The endpoints are not stored, and a peer that roams is followed as before.
     SetEndpoints(Vec<Endpoint>),
     /// As [`Command::SetTables`] with the result of this update. Refused unless the tables in force are its base.
-    ///
-    /// An older tunnel answers this and the following commands with [`Reply::Failed`], and closes the connection.
     UpdateTables(Box<TablesUpdate>),
     /// Whether peers with a configured endpoint get handshakes and keepalives only while there is traffic; answered with
     /// [`Reply::OnDemandSet`]. It is not stored: a new process starts a handshake with every peer.
@@ -104,8 +101,7 @@ pub enum Reply {
     HandedOver {
         /// What each descriptor is.
         descriptors: Vec<Descriptor>,
-        /// What was agreed upon with the peers, so that nothing under way is lost; older tunnels do not say.
-        #[serde(default)]
+        /// What was agreed upon with the peers, so that nothing under way is lost.
         peers: Vec<HandedPeer>,
     },
     /// The tunnel ends now.

@@ -2,8 +2,8 @@
 
 use rcon_proto::v1::{self, stream_up::Up};
 use rcon_rpc::{
-    batches, failure_to_status,
-    tonic::{Request, Response, Streaming},
+    batches,
+    tonic::{Request, Streaming},
     v1::containers_server::ContainersHandler,
 };
 

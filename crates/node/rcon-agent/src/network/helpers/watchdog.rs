@@ -1,6 +1,6 @@
 //! Detects a helper process that hangs, and kills it if it does no work at all. Its owner then starts another, as after a crash.
 //!
-//! The probe is a connection without a request, which the helpers of every release close.
+//! The probe is a connection without a request, which a helper closes.
 
 use std::{fs, sync::Mutex, time::Duration};
 

@@ -128,7 +128,7 @@ impl NameServer {
         }
     }
 
-    /// `None` where the server needs the whole snapshot: it does not run, has restarted, is to be replaced, or is too old for updates.
+    /// `None` where the server needs the whole snapshot: it does not run, has restarted, or is to be replaced.
     async fn send_update(&self, served: &mut Served, update: DnsUpdate) -> Option<DnsReply> {
         if served.snapshot.containers.is_empty() {
             // The server may have to be started, or replaced after an upgrade.

@@ -44,8 +44,7 @@ impl Reconciler {
         let full_passes = self.net.watch().borrow().full_passes;
         let before = before.filter(|before| Some(before.process) == process);
         if before.as_ref().is_none_or(|before| before.on_demand != on_demand) {
-            let outcome = tunnel_client::set_on_demand(&mut stream, on_demand).await;
-            self.is_accepted(outcome, &mut stream).await?;
+            tunnel_client::set_on_demand(&mut stream, on_demand).await.map_err(|error| error.failure())?;
         }
         let tables = match before {
             Some(before) if before.full_passes == full_passes && before.tables.lead_as(&tables) => before.tables,
@@ -63,24 +62,13 @@ impl Reconciler {
 
     async fn send_tables(&self, stream: &mut UnixStream, update: Option<TunnelUpdate>, tables: &TunnelTables) -> Result<(), Failure> {
         if let Some(update) = update {
-            let outcome = tunnel_client::update_tables(stream, update).await;
-            if self.is_accepted(outcome, stream).await? {
-                return Ok(());
+            match tunnel_client::update_tables(stream, update).await {
+                // It has other tables than the update's base, and may have closed the connection.
+                Err(TunnelClientError::Refused(_)) => *stream = Box::pin(self.tunnel.connect()).await?,
+                outcome => return outcome.map_err(|error| error.failure()),
             }
         }
         tunnel_client::set_tables(stream, tables.clone()).await.map(drop).map_err(|error| error.failure())
-    }
-
-    /// Connects again after a refusal: a tunnel of an older release closes the connection over a request that it does not know.
-    async fn is_accepted(&self, outcome: Result<(), TunnelClientError>, stream: &mut UnixStream) -> Result<bool, Failure> {
-        match outcome {
-            Ok(()) => Ok(true),
-            Err(TunnelClientError::Refused(_)) => {
-                *stream = Box::pin(self.tunnel.connect()).await?;
-                Ok(false)
-            }
-            Err(error) => Err(error.failure()),
-        }
     }
 
     /// Ends a tunnel that nobody needs, and waits until its port is free again.

@@ -164,12 +164,7 @@ impl ImageCopies {
     async fn ask_to_keep(&self, member: &Member, name: &ImageName) -> Result<(), Failure> {
         let asked = &v1::PinnedImage { image: name.canonical() };
         let keep = |channel: Channel| async move { ImagesClient::new(channel).keep_copy(asked.clone()).await };
-        self.peers.call(member, COPY, keep).await.map_err(|failure| failure.during(format!("node `{}`", member.hostname)))?;
-        if self.transfers.store().index_platforms(name).is_empty() || self.has(member, name).await? {
-            return Ok(());
-        }
-        let message = format!("node `{}` has not kept the images of all architectures", member.hostname);
-        Err(Failure::new(FailureKind::FailedPrecondition, message))
+        self.peers.call(member, COPY, keep).await.map(drop).map_err(|failure| failure.during(format!("node `{}`", member.hostname)))
     }
 
     /// Whether a node has an image, or all images of an index of builds.
