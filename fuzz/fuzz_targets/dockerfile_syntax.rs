@@ -3,10 +3,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_build::{
-    expand::Expander,
-    syntax::{self, Chmod, Kind},
-};
+use rcon_build::syntax::{self, Chmod, Kind};
+use rcon_expand::Expander;
 
 fuzz_target!(|bytes: &[u8]| {
     let Ok(text) = syntax::decode(bytes) else { return };

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_build::expand::{Expander, RESULT_BYTES};
+use rcon_expand::{Expander, RESULT_BYTES};
 
 fuzz_target!(|text: &str| {
     let variables = vec![("A".to_owned(), text.to_owned()), ("E".to_owned(), String::new())];

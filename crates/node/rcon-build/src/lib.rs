@@ -4,7 +4,6 @@
 
 pub mod cache;
 mod configuration;
-pub mod expand;
 mod failure;
 pub mod graph;
 pub mod limits;

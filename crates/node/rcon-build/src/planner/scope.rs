@@ -2,16 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use rcon_expand::{Expander, Variables};
 use rcon_types::Failure;
 
 use super::budget::{Budget, STRING_BYTES};
-use crate::{
-    excerpt,
-    expand::{Expander, Variables},
-    invalid,
-    limits::VARIABLES,
-    syntax::Arg,
-};
+use crate::{excerpt, invalid, limits::VARIABLES, syntax::Arg};
 
 /// Arguments that configure BuildKit's attestations, and never become variables.
 const NOT_VARIABLES: [&str; 2] = ["BUILDKIT_SBOM_SCAN_CONTEXT", "BUILDKIT_SBOM_SCAN_STAGE"];

@@ -1,6 +1,6 @@
 //! The typed instructions of a Dockerfile.
 //!
-//! Strings are as written, with their quotes and variables: the planner passes them to an [`Expander`](crate::expand::Expander).
+//! Strings are as written, with their quotes and variables: the planner passes them to an [`Expander`](rcon_expand::Expander).
 //! A field that is never expanded says so.
 
 use std::time::Duration;
@@ -149,7 +149,7 @@ pub struct InlineFile {
     pub name: String,
     /// The body, without leading tabs after `<<-`.
     pub content: String,
-    /// Whether the body is passed to [`Expander::heredoc`](crate::expand::Expander::heredoc).
+    /// Whether the body is passed to [`Expander::heredoc`](rcon_expand::Expander::heredoc).
     pub expand: bool,
 }
 
