@@ -55,9 +55,6 @@ pub struct Flags {
     /// OCI runtime to use instead of the built-in one
     #[arg(long)]
     runtime: Option<PathBuf>,
-    /// Ignored: rcond builds images itself
-    #[arg(long, value_name = "PROGRAM")]
-    builder: Option<PathBuf>,
     /// Largest context of a build, uncompressed, such as 4g
     #[arg(long, value_name = "SIZE")]
     build_context_limit: Option<ByteSize>,
@@ -149,8 +146,6 @@ struct File {
     #[serde(default, deserialize_with = "unless_empty")]
     registry_certificates: Option<PathBuf>,
     #[serde(default, deserialize_with = "unless_empty")]
-    builder: Option<PathBuf>,
-    #[serde(default, deserialize_with = "unless_empty")]
     build_context_limit: Option<ByteSize>,
     #[serde(default, deserialize_with = "unless_empty")]
     build_cache_limit: Option<ByteSize>,
@@ -206,8 +201,6 @@ pub struct Config {
     pub image_collection: ImageCollection,
     /// The limits of builds.
     pub builds: BuildSettings,
-    /// Whether the setting `builder`, which has no effect, is given.
-    pub names_builder: bool,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
     /// The MTU of bridge networks that set none; `None` follows the host's default route.
@@ -263,7 +256,6 @@ impl Config {
                 insecure: file.insecure_registries,
                 certificates: file.registry_certificates.unwrap_or_else(|| "/etc/docker/certs.d".into()),
             },
-            names_builder: flags.builder.is_some() || file.builder.is_some(),
             builds: BuildSettings {
                 context_bytes: flags.build_context_limit.or(file.build_context_limit).map_or(builds.context_bytes, |size| size.0),
                 cache_bytes: flags.build_cache_limit.or(file.build_cache_limit).map_or(builds.cache_bytes, |size| size.0),

@@ -5,12 +5,8 @@ use std::env;
 use super::judge::Finding;
 
 /// Never a warning, as a host builds images either way.
-pub fn finding(names_builder: bool) -> Finding {
+pub fn finding() -> Finding {
     let has_git = env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|directory| directory.join("git").is_file()));
-    let notes = [
-        Some("rcond builds images itself"),
-        names_builder.then_some("the setting `builder` is ignored"),
-        (!has_git).then_some("`ADD` of a Git repository needs `git`, which is not installed"),
-    ];
-    Finding::ok("builds", notes.into_iter().flatten().collect::<Vec<_>>().join("; "))
+    let note = if has_git { "" } else { "; `ADD` of a Git repository needs `git`, which is not installed" };
+    Finding::ok("builds", format!("rcond builds images itself{note}"))
 }

@@ -122,7 +122,7 @@ fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>, ports
     }
     findings.push(conntrack::finding());
     findings.push(standby::finding(&config.data_dir));
-    findings.push(builder::finding(config.names_builder));
+    findings.push(builder::finding());
     for finding in daemon.findings() {
         // The daemon warns of a firewall once for each network.
         if findings.iter().all(|known| known.message != finding.message) {
