@@ -79,8 +79,7 @@ impl Site {
 
 #[test]
 fn a_rebuild_changes_exactly_when_its_inputs_do() {
-    // The setting is accepted, and has no effect.
-    let Some(host) = super::host(&["--builder=/absent"]) else { return };
+    let Some(host) = super::host(&[]) else { return };
     let site = Site::new(Cluster::hosts_with(vec![host]));
     site.steps(
         "HEALTHCHECK CMD true\nARG V=1\nENV VERSION=$V\n\
