@@ -26,6 +26,7 @@ use crate::{
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
+    migrate,
     node::{ForMembers, Node},
     remap,
     shutdown::{self, Ending},
@@ -54,6 +55,7 @@ pub fn run(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
 
 async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
     let engine = open_engine(&config).await?;
+    migrate::running_containers(&engine).await;
     let group = config.socket_group.as_deref().map(|name| group_id(name, "socket_group")).transpose()?;
     // Before the agent starts containers, which may mount them.
     let docker_sockets = open_docker_sockets(&config, group, &engine)?;
@@ -175,6 +177,7 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     DataMount::watch_existing(&mut mounts)?;
     DataMount::check_all(&mounts)?;
     refuse_outdated_copy(&config.data_dir, &config.run_dir)?;
+    migrate::stored_files(&config.data_dir)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }

@@ -27,6 +27,7 @@ mod locking;
 mod log_escape;
 mod log_limit;
 mod logging;
+mod migrate;
 mod node;
 mod reference;
 mod remap;

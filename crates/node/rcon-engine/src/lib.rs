@@ -71,6 +71,7 @@ use rcon_image::remove_tree;
 pub use archive::{ArchiveInput, ArchiveOutput};
 pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
+pub use engine::migrate;
 pub use engine::{
     ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, KeptFiles, PrunedVolumes,
     ReadFiles, RemovalCondition, WaitCondition, directory_bytes, remove_directory,

@@ -1,9 +1,9 @@
 //! One daemon a data directory.
 
 use std::{
-    fs::{File, OpenOptions, Permissions},
+    fs::{File, OpenOptions},
     io::{Read, Seek, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
@@ -22,10 +22,9 @@ impl DirectoryLock {
     /// Takes `data_dir/lock`, and writes who holds it.
     pub(crate) fn take(data_dir: &Path) -> Result<Self, EngineError> {
         let path = data_dir.join("lock");
+        // Whoever can read the file can lock it.
         let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
         let mut file = opened.map_err(EngineError::io("open", &path))?;
-        // Whoever can read the file can lock it, and earlier releases made it readable by all.
-        file.set_permissions(Permissions::from_mode(0o600)).map_err(EngineError::io("restrict", &path))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::WOULDBLOCK) => {
                 let mut pid = String::new();
@@ -64,15 +63,6 @@ mod tests {
         assert!(error.to_string().contains(&std::process::id().to_string()), "{error}");
         drop(first);
         DirectoryLock::take(dir.path()).unwrap();
-    }
-
-    #[test]
-    fn only_its_owner_can_open_the_lock_even_if_others_could_before() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("lock");
-        File::create(&path).unwrap().set_permissions(Permissions::from_mode(0o644)).unwrap();
-        let _lock = DirectoryLock::take(dir.path()).unwrap();
-        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     #[test]

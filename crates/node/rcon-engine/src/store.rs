@@ -8,8 +8,8 @@ mod file;
 
 use std::{
     collections::BTreeSet,
-    fs::{File, Permissions},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    fs::File,
+    os::unix::fs::OpenOptionsExt,
     path::Path,
     sync::mpsc::{Receiver, SyncSender, sync_channel},
 };
@@ -141,7 +141,6 @@ impl Drop for Store {
 fn open_database(path: &Path) -> Result<Database, AnyError> {
     // Variables of containers are in it, which may be secrets.
     let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-    file.set_permissions(Permissions::from_mode(0o600))?;
     prepared(Database::builder().create_with_backend(StoreFile::new(file)?)?)
 }
 
@@ -247,6 +246,8 @@ fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
     use crate::{record::tests::record, volume::tests::volume};
 
@@ -274,10 +275,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("engine.redb");
         let mode = || std::fs::metadata(&path).unwrap().permissions().mode() & 0o777;
-        drop(Store::open(&path).unwrap());
-        assert_eq!(mode(), 0o600);
-        // A file of an earlier version.
-        std::fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         drop(Store::open(&path).unwrap());
         assert_eq!(mode(), 0o600);
     }

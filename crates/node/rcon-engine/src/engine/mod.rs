@@ -17,6 +17,7 @@ mod files;
 mod forwarded_logs;
 mod images;
 mod lost_mounts;
+pub mod migrate;
 mod mount_sources;
 mod mounts;
 mod open;

@@ -61,6 +61,6 @@ fn expected_path(point: &MountPoint, volumes: &Volumes) -> Option<PathBuf> {
 }
 
 /// Whether a driver or a replica mounts the volume.
-fn is_managed(name: &VolumeName, volumes: &Volumes) -> bool {
+pub(super) fn is_managed(name: &VolumeName, volumes: &Volumes) -> bool {
     volumes.table.get(name).is_some_and(|volume| is_elsewhere(&volume)) || volumes.paths.marks(name).replica().is_some()
 }

@@ -175,7 +175,7 @@ impl Inner {
                 container.change(|record| Ok(without_stale_stop(record, pid, started_ms)))?;
                 let record = container.change(|record| Ok(ContainerRecord { paused, ..adopted(record, pid, started_ms) }))?;
                 self.adopt_volumes(&record).await;
-                // An earlier release may have started it.
+                // The path has the storage driver, which may have changed since its start.
                 self.write_mount_id(id).await;
                 self.wake_if_left(&container).await;
                 drop(work);

@@ -33,7 +33,7 @@ impl BindSources {
         serde_json::to_vec(self).map_err(io::Error::other).and_then(|text| fs::write(&path, text)).map_err(EngineError::io("write", path))
     }
 
-    /// Empty if an older release started the container.
+    /// Empty if there is no such file.
     pub(crate) fn read(run: &RunDirectory) -> Self {
         fs::read(run.path().join(FILE)).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
     }

@@ -1,12 +1,10 @@
 //! Finds running containers whose files were moved or replaced, without opening the data directory.
 //!
 //! A container keeps its bind mounts when their sources are moved, hidden or deleted. Each source is compared with the file that the data
-//! directory has in its place. The sources are [`recorded`] at a container's start, and [`inferred`] if an older release started it.
+//! directory has in its place. The sources are [`recorded`] at a container's start.
 //! An open engine checks [`binds`], and only warns.
 
 mod binds;
-mod bundle;
-mod inferred;
 mod mount_table;
 mod recorded;
 
@@ -45,13 +43,10 @@ pub fn find_replaced_files(data_dir: &Path, run_dir: &Path, mut report: impl FnM
         if !is_running(&run) {
             continue;
         }
-        let summary = Summary::read(&ContainerPaths::new(data_dir, id));
-        let container = summary.as_ref().map_or_else(|| id.to_string(), |known| known.name.to_string());
+        let Some(sources) = MountSources::read(&run) else { continue };
+        let container = Summary::read(&ContainerPaths::new(data_dir, id)).map_or_else(|| id.to_string(), |known| known.name.to_string());
         let found = |(path, is_original_deleted)| report(ReplacedFile { container: container.clone(), path, is_original_deleted });
-        match MountSources::read(&run) {
-            Some(sources) => sources.replaced(data_dir, &run).for_each(found),
-            None => inferred::replaced(id, summary, data_dir, &run).into_iter().flatten().for_each(found),
-        }
+        sources.replaced(data_dir, &run).for_each(found);
     }
 }
 

@@ -85,7 +85,7 @@ impl MountSources {
         serde_json::to_vec(self).map_err(io::Error::other).and_then(|text| fs::write(&path, text)).map_err(EngineError::io("write", path))
     }
 
-    pub(super) fn read(run: &RunDirectory) -> Option<Self> {
+    pub(crate) fn read(run: &RunDirectory) -> Option<Self> {
         serde_json::from_slice(&fs::read(run.path().join(FILE)).ok()?).ok()
     }
 

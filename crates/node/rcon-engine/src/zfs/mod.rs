@@ -136,7 +136,7 @@ impl Datasets {
     /// Mounts all datasets, as after a reboot. Work that runs in a private mount namespace would not see a later mount.
     pub(crate) fn mount_all(&self) {
         for name in self.mount_points() {
-            // An older release may have created it.
+            // It may not have been recorded when it was created.
             if name.starts_with(CONTAINER) {
                 self.record_creation(&name);
             }

@@ -8,11 +8,6 @@
 
 use std::path::PathBuf;
 
-use rcon_engine::remove_directory;
-use rcon_types::Failure;
-
-use super::file_error;
-
 /// The paths of builds and their cache.
 #[derive(Debug, Clone)]
 pub struct Storage(PathBuf);
@@ -28,16 +23,5 @@ impl Storage {
 
     pub fn work(&self) -> PathBuf {
         self.0.join("work")
-    }
-
-    /// Removes the cache of the releases that built with Buildah. Blocks.
-    pub fn remove_buildah_cache(&self) -> Result<(), Failure> {
-        let marker = self.0.join("damaged");
-        for directory in ["storage", "mounts", "used"].map(|name| self.0.join(name)).iter().filter(|directory| directory.exists()) {
-            // After a downgrade, this makes those releases discard a half-removed cache. A full disk may have no room for it.
-            let _ = std::fs::write(&marker, "");
-            remove_directory(directory).map_err(file_error("remove", directory))?;
-        }
-        rcon_disk::ignore_missing(std::fs::remove_file(&marker)).map_err(file_error("remove", &marker))
     }
 }

@@ -121,8 +121,7 @@ impl Cache {
         let maintenance = self.0.maintenance.lock().await;
         self.0.is_scheduled.store(false, Ordering::SeqCst);
         let inner = self.0.clone();
-        let cleaned =
-            blocking(move || inner.directories.remove_discarded().and(inner.directories.flush()).and(inner.storage.remove_buildah_cache()));
+        let cleaned = blocking(move || inner.directories.remove_discarded().and(inner.directories.flush()));
         if let Err(failure) = cleaned.await {
             warn!(%failure, "could not clean up the build cache; retrying after the next build");
         }
