@@ -18,7 +18,6 @@ use std::{
 use rcon_proto::{
     Message,
     assignments::{self, Refused},
-    levels::feature_level,
     v1::{Assignments, AssignmentsDelta},
 };
 use rcon_types::{MutexExt, NodeId};
@@ -191,12 +190,11 @@ impl Ledger {
         self.volume_requests.subscribe()
     }
 
-    /// The revision to resume a session from; 0 asks for a full set. A set of a lower feature level lacks fields that no delta would bring.
+    /// The revision to resume a session from; 0 asks for a full set.
     #[must_use]
     pub fn resume_revision(&self) -> u64 {
         let is_confirmed = *self.validity.borrow() == Validity::Confirmed;
-        let set = self.current();
-        if is_confirmed && set.feature_level >= feature_level() { set.revision } else { 0 }
+        if is_confirmed { self.current().revision } else { 0 }
     }
 
     /// Waits until the set in the file meets a condition, for at most [`limits::LEDGER_STORED`]: a failing disk holds nobody up.
@@ -425,13 +423,11 @@ mod tests {
     }
 
     #[test]
-    fn a_session_resumes_only_from_a_confirmed_set_of_this_feature_level() {
+    fn a_session_resumes_only_from_a_confirmed_set() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("ledger");
         let ledger = Ledger::open(path.clone()).unwrap();
-        ledger.take_full(Assignments { feature_level: feature_level() - 1, ..set(7) }).unwrap();
-        assert_eq!(ledger.resume_revision(), 0);
-        ledger.take_full(Assignments { feature_level: feature_level(), ..set(8) }).unwrap();
+        ledger.take_full(set(8)).unwrap();
         assert_eq!(ledger.resume_revision(), 8);
         ledger.write(Mode::Checkpoint).unwrap();
         let reopened = Ledger::open(path).unwrap();

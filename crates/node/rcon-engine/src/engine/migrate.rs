@@ -17,7 +17,7 @@ use crate::{
     running::{MountSources, VolumeMount},
 };
 
-/// Restricts the lock and the store to root; release 0.1.0 made them readable by all. Blocks.
+/// Restricts the lock and the store to root; older releases made them readable by all. Blocks.
 ///
 /// # Errors
 /// When another daemon has the directory, or the files cannot be changed.

@@ -24,7 +24,7 @@ pub(super) struct MountTable {
 /// The file or directory at a mount point.
 pub(super) struct Mounted {
     /// Its path within its file system.
-    root: String,
+    pub(super) root: String,
     pub(super) is_deleted: bool,
     pub(super) file: FileId,
     file_system: String,

@@ -51,7 +51,7 @@ impl PathChecker<'_> {
     async fn reported(&self, prediction: &v1::PathPrediction, deadline: Instant) -> Vec<v1::MissingPath> {
         loop {
             let missing = combine(prediction, self.reports(&prediction.nodes_to_ask).await);
-            let is_final = |path: &v1::MissingPath| matches!(path.cause(), Cause::PlainOverlay | Cause::FeatureLevel | Cause::OldNode);
+            let is_final = |path: &v1::MissingPath| path.cause() == Cause::PlainOverlay;
             if missing.iter().all(is_final) || Instant::now() >= deadline {
                 return missing;
             }
@@ -109,7 +109,7 @@ mod tests {
             ..v1::MissingPath::new(cause, "", "").between("h2", to)
         };
         let prediction = v1::PathPrediction {
-            missing: vec![missing(Cause::OldNode, "h3", "backend"), missing(Cause::OldNode, "h4", "backend")],
+            missing: vec![missing(Cause::PlainOverlay, "h3", "backend"), missing(Cause::PlainOverlay, "h4", "backend")],
             servers: ["h3", "h4", "h5", "h6"].map(str::to_owned).into(),
             networks: vec!["backend".to_owned()],
             ..Default::default()
