@@ -52,8 +52,7 @@ impl Cluster {
         let site = Site::managers_and(3, &[&[Another::Bare], workers].concat())?;
         // Or they would ask the simulated nodes for it, which do not answer.
         MANAGERS.iter().try_for_each(|host| site.import_image(host))?;
-        let mut agents = Agents::spawn(&site, FIRST_ADDRESS, 0, &[])?;
-        agents.ask("no-relays")?;
+        let agents = Agents::spawn(&site, FIRST_ADDRESS, 0, &[])?;
         Ok(Self { agents, site, nodes: 0, tasks: 0, real_nodes: MANAGERS.len() + workers.len() })
     }
 
