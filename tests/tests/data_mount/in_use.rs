@@ -82,8 +82,8 @@ fn a_restore_in_place_is_refused_until_the_containers_have_ended() {
 #[test]
 fn one_replaced_volume_is_refused_until_the_original_is_back() {
     let subpath = "-v other:/a --mount 'type=volume,src=data,dst=/data,volume-subpath=my part'";
-    let cases = [("-v data:/data", "../old"), (subpath, "data/_data.old")];
-    for ((mount, data_aside), sources) in cases.into_iter().flat_map(|case| [(case, "true"), (case, NO_SOURCES)]) {
+    let whole = "-v data:/data";
+    for (mount, data_aside, is_migrated) in [(whole, "../old", false), (whole, "../old", true), (subpath, "data/_data.old", false)] {
         let Some(host) = Host::start() else { return };
         let run = |line: &str| host.run(&format!("cd 'var/my data/volumes'; {line}"));
         let assert_refused = || host.assert_fails("/volumes/data` was moved or replaced, but running containers (db) still write");
@@ -94,7 +94,10 @@ fn one_replaced_volume_is_refused_until_the_original_is_back() {
         run("rconctl volume create data; mkdir 'data/_data/my part'");
         host.run(&format!("rconctl run -d --name db --network none {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
-        host.run(sources);
+        if is_migrated {
+            host.run(NO_SOURCES);
+            host.assert_db_is_adopted();
+        }
         for (directory, aside) in [("data", "../old"), ("data/_data", data_aside)] {
             run(&format!("mv {directory} {aside}; cp -a {aside} {directory}"));
             assert_refused();
@@ -267,10 +270,7 @@ fn a_plain_copy_of_a_mounted_volume_is_refused() {
     host.leave_running(create, &format!("-v memory:/data {IMAGE} sh -c 'touch /data/file; exec sleep 1000'"));
     eventually("the volume has a file", || host.shell("test -e 'var/my data/volumes/memory/_data/file'"));
     host.run("cp -a 'var/my data/volumes/.' disk; mount --bind disk 'var/my data/volumes'");
-    for sources in ["true", NO_SOURCES] {
-        host.run(sources);
-        host.assert_fails("/volumes/memory` was moved or replaced");
-    }
+    host.assert_fails("/volumes/memory` was moved or replaced");
     host.run("umount 'var/my data/volumes'");
     host.assert_db_is_adopted();
 }
@@ -329,7 +329,7 @@ fn a_subpath_is_checked_even_if_the_summary_does_not_tell_its_volume() {
         let mounts = format!("{mounts} --mount type=volume,src=data,dst=/data,volume-subpath=part");
         host.run(&format!("rconctl run -d --name db --network none {mounts} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
         host.wait_for_exit();
-        host.run(&format!("{NO_SOURCES}; {afterwards}"));
+        host.run(afterwards);
         host.run("cp -a 'var/my data/volumes/data/.' disk; mount --bind disk 'var/my data/volumes/data'");
         host.assert_fails("/volumes/data` was moved or replaced");
         host.run("umount 'var/my data/volumes/data'");
@@ -387,7 +387,22 @@ fn a_hung_mount_of_a_running_container_does_not_block_the_start() {
     host.wait_for_exit();
     host.run("kill -STOP $(cat rclone.pid)");
     host.until_exit("! grep 'not all containers were checked' rcond.log && kill $(cat rcond.pid)");
-    host.run(NO_SOURCES);
+    host.run("kill -CONT $(cat rclone.pid)");
+}
+
+#[test]
+fn a_hung_subpath_of_a_running_container_only_delays_the_start() {
+    let Some(host) = Host::with_fuse() else { return };
+    let share = "'var/my data/volumes/data/_data/share'";
+    host.start_daemon();
+    host.0.import_image("h1");
+    host.run(&format!("rconctl volume create data; mkdir -p remote/part {share}"));
+    host.run(&format!("HOME=$PWD rclone mount --attr-timeout 0 remote {share} > /dev/null 2>&1 & echo $! > rclone.pid"));
+    eventually("the share is mounted", || host.shell(&format!("test -d {share}/part")));
+    let mount = "type=volume,src=data,dst=/data,volume-subpath=share/part";
+    host.run(&format!("rconctl run -d --name db --network none --mount {mount} {IMAGE} sleep 1000; kill $(cat rcond.pid)"));
+    host.wait_for_exit();
+    host.run("kill -STOP $(cat rclone.pid)");
     host.start_daemon();
     let log = host.run("kill -CONT $(cat rclone.pid); cat rcond.log");
     assert!(log.contains("not all containers were checked"), "{log}");
@@ -425,5 +440,8 @@ fn unusual_mounts_of_a_running_container_are_not_taken_for_a_move() {
     // The engine has made an empty directory for the deleted volume.
     assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
     host.run(NO_SOURCES);
-    assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
+    // The first start records the sources, and the second compares them.
+    for _ in 0..2 {
+        assert_eq!(host.until_exit("rconctl ps -q | wc -l; kill $(cat rcond.pid)"), "7");
+    }
 }
