@@ -31,9 +31,9 @@ fn admitted_to(cluster: &Cluster, identity: &Arc<Identity>) -> Vec<&'static str>
         let channel = rcon_rpc::connect(&"10.99.0.11:2377".parse().unwrap(), identity, None).unwrap();
         [
             ("blobs", BlobsClient::new(channel.clone()).has(v1::BlobReference { digest: vec![0; 32].into() }).await.err()),
-            ("volumes", NodeVolumesClient::new(channel.clone()).list(v1::ListVolumesRequest::default()).await.err()),
+            ("volumes", NodeVolumesClient::new(channel.clone()).stream_list(v1::ListVolumesRequest::default()).await.err()),
             ("standby", StandbyClient::new(channel.clone()).list_snapshots(v1::ListStandbySnapshotsRequest::default()).await.err()),
-            ("containers", ContainersClient::new(channel.clone()).list(v1::ListContainersRequest::default()).await.err()),
+            ("containers", ContainersClient::new(channel.clone()).stream_list(v1::StreamContainersRequest::default()).await.err()),
             ("monitoring", MonitoringClient::new(channel.clone()).sample(v1::SampleRequest::default()).await.err()),
             ("raft", RaftClient::new(channel).read_index(v1::ReadIndexRequest::default()).await.err()),
         ]

@@ -82,8 +82,8 @@ impl Manager {
 
     /// The nodes, as this manager has them without asking others.
     pub async fn nodes(&mut self) -> Result<Vec<v1::NodeView>, Failure> {
-        let request = with_patience(v1::ListNodesRequest { stale: true });
-        answer(self.control.list_nodes(request)).await.map(|answer| answer.nodes)
+        let request = with_patience(v1::StreamNodesRequest { stale: true, ..Default::default() });
+        answer(async { rcon_rpc::batches::collect(self.control.stream_nodes(request)).await.map(tonic::Response::new) }).await.map(|answer| answer.nodes)
     }
 }
 
