@@ -83,7 +83,9 @@ impl Manager {
     /// The nodes, as this manager has them without asking others.
     pub async fn nodes(&mut self) -> Result<Vec<v1::NodeView>, Failure> {
         let request = with_patience(v1::StreamNodesRequest { stale: true, ..Default::default() });
-        answer(async { rcon_rpc::batches::collect(self.control.stream_nodes(request)).await.map(tonic::Response::new) }).await.map(|answer| answer.nodes)
+        answer(async { rcon_rpc::batches::collect(self.control.stream_nodes(request)).await.map(tonic::Response::new) })
+            .await
+            .map(|answer| answer.nodes)
     }
 }
 

@@ -55,10 +55,11 @@ fn a_cluster_of_the_previous_release_is_upgraded_under_traffic_with_a_lost_leade
 
     upgrade(WORKER);
     let h1 = cluster.rconctl("h1");
+    wait_for_status(&cluster, "h1", &[]);
+    h1.line(&format!("service create --detach --no-resolve-image --name everywhere --mode global -p 8082:80 {SERVER}")).unwrap();
     h1.wait_for_tasks("everywhere", 4);
     h1.line("service update --quiet --update-monitor 1s --no-resolve-image --env-add UPGRADED=1 tied").unwrap();
     assert_eq!(h1.wait_for_tasks("tied", 1)[0].node, WORKER);
-    wait_for_status(&cluster, "h1", &[]);
     assert_undisturbed(&cluster, &before);
     let report = load.stop().unwrap();
     assert!(report.failed == 0 && report.succeeded > 0, "{report:#?}");
@@ -152,7 +153,7 @@ fn wait_for_status(cluster: &Cluster, manager: &str, left: &[&str]) {
 
 fn assert_changes_are_refused(cluster: &Cluster, upgraded: &str, managers_left: &[&str]) {
     wait_for_status(cluster, upgraded, &[managers_left, &[WORKER]].concat());
-    for change in ["service scale --detach site=5", "network create -d overlay early"] {
+    for change in ["service scale --detach site=5", "network create -d overlay early", "swarm update --encrypt-overlays=false"] {
         let refusal = format!("{:#}", cluster.rconctl(upgraded).line(change).unwrap_err());
         assert!(refusal.contains("swarm provision") && managers_left.iter().all(|host| refusal.contains(host)), "{refusal}");
     }
@@ -182,10 +183,16 @@ fn assert_worker_gets_only_its_own_slots(cluster: &Cluster) {
     let h1 = cluster.rconctl("h1");
     wait_for_status(cluster, "h1", &[WORKER]);
     assert_failed_task_is_replaced(cluster, "h1");
-    let refusal = format!("{:#}", h1.line("service update --detach --no-resolve-image --env-add UPGRADED=1 tied").unwrap_err());
-    assert!(refusal.contains(WORKER) && refusal.contains("swarm provision"), "{refusal}");
-    for (name, mode, count) in [("spread", "--replicas 4", 4), ("everywhere", "--mode global", 3)] {
-        h1.line(&format!("service create --detach --no-resolve-image --name {name} {mode} {SERVER}")).unwrap();
-        assert!(h1.wait_for_tasks(name, count).iter().all(|task| task.node != WORKER));
+    let create = "service create --detach --no-resolve-image";
+    for change in [
+        "service update --detach --no-resolve-image --env-add UPGRADED=1 tied".to_owned(),
+        format!("{create} --mode global {SERVER}"),
+        format!("{create} -p 8082:80 {SERVER}"),
+        format!("run -d --node {WORKER} {IMAGE} true"),
+    ] {
+        let refusal = format!("{:#}", h1.line(&change).unwrap_err());
+        assert!(refusal.contains("swarm provision"), "{refusal}");
     }
+    h1.line(&format!("{create} --name spread --replicas 4 {SERVER}")).unwrap();
+    assert!(h1.wait_for_tasks("spread", 4).iter().all(|task| task.node != WORKER));
 }

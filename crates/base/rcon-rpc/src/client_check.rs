@@ -4,8 +4,8 @@
 //! removes its own format and refuses any other. One from before this check knows no such path, so it does nothing either.
 //! Other gRPC clients send the plain path, and are served.
 //!
-//! A call that a manager forwards is not checked again, so that logs and `exec` reach a node that awaits its upgrade. A build is: it is
-//! a dialogue between the client and that node, which would stall.
+//! A call that a manager forwards is not checked again, so that logs and `exec` reach a node that awaits its upgrade. A build is, as it
+//! would stall, and so is the creation of a container, which that node would confine by its own, older rules.
 
 use std::cmp::Ordering;
 
@@ -21,7 +21,7 @@ use crate::{caller::Connection, failure_to_status};
 /// Served between all formats: `rconctl version`, provisioning and scripts that wait for the daemon need its answer.
 const INFO: &str = "/rcon.v1.System/Info";
 /// Also checked between nodes.
-const BUILD: &str = "/rcon.v1.Builds/BuildSession";
+const NEW_WORK: [&str; 2] = ["/rcon.v1.Builds/BuildSession", "/rcon.v1.Containers/Create"];
 /// Marks the responses of a daemon that has made the check.
 const FORMAT_HEADER: &str = "rcon-format";
 
@@ -37,7 +37,7 @@ pub(crate) enum Announcement {
 impl Announcement {
     /// What a channel to another node announces for a call.
     pub(crate) fn between_nodes(path: &str) -> Option<Self> {
-        (path == BUILD).then_some(Self::Format)
+        NEW_WORK.contains(&path).then_some(Self::Format)
     }
 
     /// Prepares a request. Returns whether its response must pass [`explain`].
@@ -61,7 +61,7 @@ pub(crate) fn explain<B: Default>(response: Response<B>) -> Response<B> {
 /// The daemon's side: whether a request must pass [`admit`], and its response [`mark`].
 pub(crate) fn applies_to<B>(request: &Request<B>) -> bool {
     matches!(request.extensions().get::<Connection>(), Some(Connection::Local | Connection::LocalOverflow))
-        || request.uri().path().ends_with(BUILD)
+        || NEW_WORK.iter().any(|path| request.uri().path().ends_with(path))
 }
 
 /// The daemon's side: leaves a request with its plain path, or refuses it.
@@ -102,7 +102,7 @@ fn set_path<B>(request: &mut Request<B>, path: &str) {
 fn older_daemon() -> Failure {
     Failure::new(FailureKind::FailedPrecondition, "the running rcond is older than this rconctl; nothing was changed").hint(
         "upgrade it with `rconctl swarm provision HOST...`, naming all hosts of the cluster; if its package is already upgraded, \
-         run `systemctl restart rcond` there",
+         run `systemctl restart rcond` there. Until then, `ssh HOST sudo rconctl ...` runs the host's own",
     )
 }
 
@@ -118,17 +118,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn between_nodes_only_a_build_is_checked() {
+    fn between_nodes_only_new_work_is_checked() {
         let forwarded = |path: &str| Request::post(path).header(USER_AGENT, "tonic/0.14.11 tonic/0.14.11").body(()).unwrap();
         let logs = "/rcon.v1.Containers/Logs";
         assert!(Announcement::between_nodes(logs).is_none() && !applies_to(&forwarded(logs)));
 
-        let mut build = forwarded(BUILD);
-        assert!(applies_to(&build));
-        assert_eq!(admit(&mut build), Err(older_client()));
-        assert!(Announcement::between_nodes(BUILD).unwrap().add_to(&mut build));
-        assert_eq!(build.uri().path(), format!("/{CURRENT}{BUILD}"));
-        assert!(applies_to(&build));
-        assert_eq!((admit(&mut build), build.uri().path()), (Ok(()), BUILD));
+        for path in NEW_WORK {
+            let mut call = forwarded(path);
+            assert!(applies_to(&call));
+            assert_eq!(admit(&mut call), Err(older_client()));
+            assert!(Announcement::between_nodes(path).unwrap().add_to(&mut call));
+            assert_eq!(call.uri().path(), format!("/{CURRENT}{path}"));
+            assert!(applies_to(&call));
+            assert_eq!((admit(&mut call), call.uri().path()), (Ok(()), path));
+        }
     }
 }

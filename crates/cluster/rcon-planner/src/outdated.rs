@@ -54,6 +54,26 @@ pub fn upgrade_command(manager: Option<&str>, hosts: &[&str]) -> String {
     format!("`rconctl swarm provision {}`", if named.len() > NAMED_HOSTS { "HOST…".to_owned() } else { named.join(" ") })
 }
 
+/// Checks that a specification asks nothing new of an outdated node. `service` is the one that it changes.
+///
+/// # Errors
+/// When it adds a port to the routing mesh, which such a node would open past its firewall, or a global slot that such a node cannot fill.
+pub fn check_additions(state: &State, service: Option<&v1::Service>, new: &v1::ServiceSpec) -> Result<(), Failure> {
+    let old_ports = service.and_then(|service| service.spec.as_ref()?.endpoint.as_ref()).map_or(&[][..], |endpoint| &endpoint.ports);
+    let mut ports = new.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let adds_port = ports.any(|port| port.mode() == v1::PublishMode::Ingress && !old_ports.contains(port));
+    let service_id = service.and_then(|service| ServiceId::from_slice(&service.id).ok());
+    let adds_slot = |id: NodeId, node: &v1::Node| {
+        let is_open = node.availability() == v1::Availability::Active && node.state() == v1::NodeState::Ready;
+        let has_slot = service_id.is_some_and(|service| state.tasks_of_slot(service, Slot::Node(id)).next().is_some());
+        new.mode().is_global() && new.schedule.is_empty() && is_open && !has_slot && constraint::satisfied(new.task.as_ref(), node)
+    };
+    let affected = state.nodes().filter(|&(id, node)| is_outdated(state, node) && (adds_port || adds_slot(id, node)));
+    let hosts: Vec<&str> = affected.filter_map(|(_, node)| Some(node.description.as_ref()?.hostname.as_str())).collect();
+    let what = if adds_port { "a new published port" } else { "a new task" };
+    refuse(state, &hosts, |hosts| format!("service `{}` would have {what} on {hosts}, where rcond is outdated", new.name))
+}
+
 /// Checks that an update or a rollback replaces no task that only an outdated node could run.
 ///
 /// # Errors
@@ -67,7 +87,8 @@ pub fn check_update(state: &State, service: &v1::Service, new: &v1::ServiceSpec)
         return Ok(());
     }
     let template = v1::Template { task: new.task.clone(), endpoint: new.endpoint.clone(), ..current.clone() };
-    let has_other_node = state.nodes().any(|(_, node)| check_node(state, &template, node).is_ok());
+    let other_nodes = state.nodes().filter(|(_, node)| check_node(state, &template, node).is_ok()).count() as u64;
+    let has_other_node = other_nodes > 0 && replicas_per_node(new).is_none_or(|limit| limit.saturating_mul(other_nodes) >= new.replicas());
     let tied_host = |slot: Slot| {
         let mut tasks = state.tasks_of_slot(id, slot).map(|(_, task)| task);
         let last = tasks.rfind(|task| task.assigned_ms != 0).filter(|task| task.desired_state() != v1::TaskState::Remove)?;
@@ -81,16 +102,18 @@ pub fn check_update(state: &State, service: &v1::Service, new: &v1::ServiceSpec)
         (is_eligible && is_tied && !state.template_of(last).is_some_and(is_same)).then_some(description.hostname.as_str())
     };
     let hosts = Vec::from_iter(state.slots_of_service(id).filter_map(tied_host).collect::<BTreeSet<_>>());
+    refuse(state, &hosts, |hosts| {
+        format!("the tasks of service `{}` cannot be replaced: some are tied to {hosts}, where rcond is outdated", new.name)
+    })
+}
+
+/// Fails if there are any `hosts`.
+fn refuse(state: &State, hosts: &[&str], message: impl FnOnce(String) -> String) -> Result<(), Failure> {
     if hosts.is_empty() {
         return Ok(());
     }
-    let message = format!(
-        "the tasks of service `{}` cannot be replaced: some are tied to {}, where rcond is outdated",
-        new.name,
-        rcon_types::list::abridged(&hosts, NAMED_HOSTS)
-    );
-    let hint = format!("{}, or remove a node that is gone with `rconctl node rm`", remedy(state, &hosts));
-    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+    let hint = format!("{}, or remove a node that is gone with `rconctl node rm`", remedy(state, hosts));
+    Err(Failure::new(FailureKind::FailedPrecondition, message(rcon_types::list::abridged(hosts, NAMED_HOSTS))).hint(hint))
 }
 
 /// What lets these hosts take new tasks again.
@@ -118,6 +141,15 @@ pub(crate) fn has_run<'a>(
         let is_here = task.service_id == template.service_id && task.assigned_ms != 0 && task.node() == Some(node);
         is_here && (task.template_id == template.id || service.is_some_and(|service| is_current(state, service, task)))
     })
+}
+
+/// The most tasks of a service that one node takes, if there is a limit.
+fn replicas_per_node(spec: &v1::ServiceSpec) -> Option<u64> {
+    let mut ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    if ports.any(|port| port.mode() == v1::PublishMode::Host && port.published != 0) {
+        return Some(1);
+    }
+    Some(spec.task.as_ref()?.placement.as_ref()?.max_replicas_per_node).filter(|limit| *limit > 0)
 }
 
 fn has_gateway(state: &State, template: &v1::Template) -> bool {

@@ -1,9 +1,9 @@
 //! Nodes that an upgrade has left behind.
 
-use rcon_planner::outdated::check_update;
+use rcon_planner::outdated::{check_additions, check_update};
 use rcon_proto::{
     format,
-    v1::{Availability, UpdateState},
+    v1::{self, Availability, UpdateState},
 };
 use rcon_types::{Failure, FailureKind};
 
@@ -106,6 +106,35 @@ fn new_tasks_for_a_tied_slot_are_refused_until_its_node_is_upgraded() {
         cluster.log.upgrade_node(1);
         check(&cluster, spec.image("v2")).unwrap();
     }
+}
+
+#[test]
+fn an_update_is_refused_if_the_other_nodes_cannot_hold_all_replicas() {
+    for limited in [Spec::one_per_node, |spec: Spec| spec.host_port(80)] {
+        check(&with_outdated_h1(2, limited(web(2))), limited(web(2)).image("v2")).unwrap_err();
+        check(&with_outdated_h1(3, limited(web(2))), limited(web(2)).image("v2")).unwrap();
+    }
+}
+
+#[test]
+fn a_new_mesh_port_and_a_new_global_slot_are_refused_until_the_node_is_upgraded() {
+    let port = |published| v1::ServicePort { protocol: "tcp".into(), target: 80, published, ..Default::default() };
+    let publishing =
+        |ports: &[u32]| web(1).with(|spec| spec.endpoint.get_or_insert_default().ports.extend(ports.iter().copied().map(port)));
+    let mut cluster = with_outdated_h1(2, publishing(&[80]));
+    let change = |cluster: &Cluster, spec: Spec| check_additions(&cluster.log.state, Some(cluster.service()), &spec.0);
+    let create = |cluster: &Cluster, spec: Spec| check_additions(&cluster.log.state, None, &spec.0);
+    change(&cluster, publishing(&[80]).image("v2")).unwrap();
+    create(&cluster, web(1).host_port(81)).unwrap();
+    create(&cluster, global().constraint("node.hostname==h2")).unwrap();
+    let additions =
+        |cluster: &Cluster| [change(cluster, publishing(&[80, 81])), create(cluster, publishing(&[0])), create(cluster, global())];
+    for refusal in additions(&cluster) {
+        assert!(refusal.unwrap_err().message.contains("on h1, where rcond is outdated"));
+    }
+    cluster.log.upgrade_node(1);
+    assert_eq!(additions(&cluster), [Ok(()), Ok(()), Ok(())]);
+    change(&with_outdated_h1(2, global()), global().label()).unwrap();
 }
 
 #[test]

@@ -11,7 +11,7 @@ const REJOIN: &str = "a manager whose Raft log is damaged must rejoin under a ne
 
 /// The remedy for a change that has to wait for the upgrade of other managers.
 const FINISH_UPGRADE: &str = "run `rconctl swarm provision` with the cluster's hosts, or install the new package on those that are left; \
-                              `rconctl node demote` a manager that will not come back. Services keep running meanwhile";
+                              unlock a manager that is locked, and `rconctl node demote` one that will not come back. Services keep running meanwhile";
 
 /// The remedy for a write whose outcome is unknown.
 const OUTCOME_UNKNOWN: &str = "it may still take effect: check before you repeat it";

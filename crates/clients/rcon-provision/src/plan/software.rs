@@ -102,3 +102,13 @@ fn installation(package: &Package, host: &Host) -> Installation {
 pub fn prefers_deb(host: &Host) -> bool {
     host.system.has_apt && host.system.installed.as_ref().is_none_or(|installed| installed.kind != Installation::Tarball)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_release_is_that_of_the_crate() {
+        assert_eq!(THIS_RELEASE, concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"), "~"));
+    }
+}

@@ -60,7 +60,8 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
 pub(super) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     super::cluster_ports::check_service(state, spec)?;
     let current = state.service_by_name(&spec.name).and_then(|id| state.service(id));
-    current.map_or(Ok(()), |service| rcon_planner::outdated::check_update(state, service, spec))
+    current.iter().try_for_each(|service| rcon_planner::outdated::check_update(state, service, spec))?;
+    rcon_planner::outdated::check_additions(state, current, spec)
 }
 
 /// A service from before the restriction keeps its access until it is deployed again. Scaling is no deploy, and must replace no task.

@@ -216,7 +216,7 @@ fn of_stalled_update(view: &v1::ServiceView, tasks: &[v1::TaskView], update: &v1
     let hint = if view.deferred_slots == 0 {
         see_tasks
     } else {
-        "tasks that cannot leave a paused node are replaced after `rconctl node update --availability active NODE`".to_owned()
+        "tasks that cannot leave a paused node are replaced after `rconctl node update --availability active NODE`, and those of an outdated node after its upgrade".to_owned()
     };
     let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(hint);
     failure.causes.push(problems(tasks).first().map_or(outcome, |problem| format!("{}: {}", problem.task, problem.error)));

@@ -20,10 +20,11 @@ use crate::{
 pub async fn before_upgrade(managers: &Managers<'_>, plan: &Plan, hosts: &[Host], progress: &Progress) -> Result<(), Failure> {
     let of_members = plan.stages.iter().flatten().filter(|(at, _)| hosts[*at].member.is_some());
     let upgrades = of_members.flat_map(|(_, actions)| actions).any(|action| matches!(action, Action::Install { .. }));
-    if plan.is_partial || !upgrades || managers.ask(cluster).await?.backups.is_none() {
+    // The run that began a half-done upgrade has made one.
+    if plan.is_partial || plan.is_half_upgraded || !upgrades || managers.ask(cluster).await?.backups.is_none() {
         return Ok(());
     }
-    let hint = "correct that and run the command again, or turn backups off with `rconctl swarm update --backup-key ''`";
+    let hint = "correct that and run the command again, or turn backups off with `rconctl swarm update --backup-key ''` on a manager";
     let status = managers.ask(async |agent| request(agent, None).await).await.map_err(|failure| failure.hint(hint))?;
     if !status.error.is_empty() {
         progress.note(&status.error);
