@@ -4,6 +4,7 @@ use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, eventually};
 
 use super::{
+    LARGE_BYTES,
     archives::shell,
     cluster, create_on_h2,
     repeated_moves::{move_and_leave_a_large_original, write_byte_and_move},
@@ -85,7 +86,7 @@ pub(super) fn cluster_with_two_originals() -> Option<Cluster> {
     let cluster = cluster(2)?;
     let directories = "for name in data wal; do directory=$(dirname $(rconctl volume inspect -f {{.Mountpoint}} $name))";
     create_on_h2(&cluster, "--mount src=wal,dst=/wal");
-    shell(&cluster, "h1", "rconctl service exec db.1 sh -c 'date >/wal/segment; yes | head -c 64000000 >/data/rows'");
+    shell(&cluster, "h1", &format!("rconctl service exec db.1 sh -c 'date >/wal/segment; yes | head -c {LARGE_BYTES} >/data/rows'"));
     shell(&cluster, "h2", &format!("{directories}; mount --bind $directory $directory; done"));
     shell(&cluster, "h1", "rconctl service scale db=0; rconctl volume move data h1");
     shell(&cluster, "h2", &format!("{directories}; umount $directory; done"));
@@ -146,7 +147,7 @@ fn a_repeated_move_keeps_an_original_that_another_replica_adopts_during_the_comp
 
 /// Appends to a file on h2 while it is copied, which must fail the move. A second move must bring the whole file.
 fn assert_growing_file_fails_the_move(cluster: &Cluster) {
-    shell(cluster, "h2", &format!("head -c 32000000 /dev/urandom >{ROWS}"));
+    shell(cluster, "h2", &format!("head -c {LARGE_BYTES} /dev/urandom >{ROWS}"));
     let said = change_during(cluster, "! rconctl volume move data h1", "h2", &format!("echo new >>{ROWS}"));
     assert!(said.contains("files changed while they were read") && said.contains("rows") && !said.contains("--pause"), "{said}");
     let checksum = format!("md5sum <{ROWS}");

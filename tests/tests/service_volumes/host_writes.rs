@@ -8,6 +8,7 @@ use rcon_tests::{Cluster, Docker};
 use serde_json::Value;
 
 use super::{
+    LARGE_BYTES,
     archives::shell,
     changes_during_moves::{change_during, cluster_with_two_originals},
     cluster, create_on_h2, wait_for_db, wait_for_volumes,
@@ -18,7 +19,7 @@ const MOVE: &str = "rconctl volume move data h1";
 
 /// Changes a file on h2 that has been copied, while a later one is on its way. That must fail the move.
 fn assert_change_fails_the_move(cluster: &Cluster, change: &str) {
-    shell(cluster, "h2", &format!("{DATA}; echo old >orders; head -c 32000000 /dev/urandom >rows"));
+    shell(cluster, "h2", &format!("{DATA}; echo old >orders; head -c {LARGE_BYTES} /dev/urandom >rows"));
     let said = change_during(cluster, &format!("! {MOVE}"), "h2", &format!("{DATA}; {change}"));
     assert!(said.contains("stays on node `h2`") && said.contains("the latest change was to `orders`"), "{said}");
 }

@@ -22,6 +22,8 @@ use rcon_tests::{Cluster, IMAGE, Rconctl, eventually, machine_can};
 
 /// Adds a line to `/data/starts`, and runs until it is stopped.
 const SERVER: &str = "sh -c 'echo started >>/data/starts; exec sleep 1000'";
+/// The size of a file that is still being read while the first part is on its way. The queues and windows between two nodes hold about 6 MB.
+const LARGE_BYTES: u64 = 16_000_000;
 
 /// The manager h1 and workers, each with the image.
 fn cluster(hosts: usize) -> Option<Cluster> {

@@ -5,6 +5,7 @@ use rcon_lab::{Daemon, HostOptions, Nat};
 use rcon_tests::{Cluster, eventually, machine_can};
 
 use super::{
+    LARGE_BYTES,
     archives::shell,
     cluster,
     repeated_moves::{move_and_leave_a_large_original, write_byte_and_move},
@@ -21,7 +22,7 @@ fn assert_original_goes_only_when_equal(cluster: &Cluster) {
     assert_eq!(shell(cluster, "h2", "rconctl volume ls -q"), "");
     shell(cluster, "h1", "rconctl service scale db=1");
     wait_for_db(cluster.rconctl("h1"), "h3", 2);
-    shell(cluster, "h1", "rconctl service exec db.1 sh -c 'yes | head -c 64000000 | cmp - /data/rows'");
+    shell(cluster, "h1", &format!("rconctl service exec db.1 sh -c 'yes | head -c {LARGE_BYTES} | cmp - /data/rows'"));
 }
 
 #[test]

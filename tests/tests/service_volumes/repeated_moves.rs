@@ -3,7 +3,7 @@
 use nix::sys::stat::{Mode, SFlag, mknod};
 use rcon_tests::{Cluster, IMAGE, eventually};
 
-use super::{SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
+use super::{LARGE_BYTES, SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
 
 fn move_and_leave_the_original(cluster: &Cluster) {
     create_on_h2(cluster, "");
@@ -87,14 +87,15 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_has_only_a_hidden_file_left
 /// With a file that is too large for the buffers between the nodes.
 pub(super) fn move_and_leave_a_large_original(cluster: &Cluster, to: &str) {
     create_on_h2(cluster, "");
-    shell(cluster, "h1", "rconctl service exec db.1 sh -c 'yes | head -c 64000000 >/data/rows'");
+    shell(cluster, "h1", &format!("rconctl service exec db.1 sh -c 'yes | head -c {LARGE_BYTES} >/data/rows'"));
     move_leaving_the_original(cluster, to);
 }
 
 /// Sets one byte of the large file in the copy, where the original has `y`, and repeats the move. The size and the times stay the same.
 pub(super) fn write_byte_and_move(cluster: &Cluster, byte: char, to: &str) -> String {
     let rows = "rows=$(rconctl volume inspect -f {{.Mountpoint}} data)/rows";
-    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=32000000 conv=notrunc; touch -r times $rows");
+    let middle = LARGE_BYTES / 2;
+    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek={middle} conv=notrunc; touch -r times $rows");
     shell(cluster, to, &format!("{rows}; {write}"));
     shell(cluster, "h1", &format!("rconctl volume move data {to}"))
 }
