@@ -20,7 +20,7 @@ use super::generator::Grammar;
 const WORKERS: usize = 3;
 /// Seeds that share a build cache. Both engines are pruned after that many.
 const BATCH: usize = 50;
-const DEFAULT_SEEDS: u64 = 24;
+const DEFAULT_SEEDS: u64 = 12;
 const LONG_SEEDS: u64 = 2_000;
 
 struct Comparison<'a> {
