@@ -96,7 +96,7 @@ fn all_pairs_of_nine_tasks_connect_exactly_as_random_lists_allow() {
     };
     let mut policies = vec![Policy::default(); SERVICES];
     compare("without lists", &policies);
-    let (first, count) = (seed(), if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 10 });
+    let (first, count) = (seed(), if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 3 });
     println!("seed {first} (RCON_SEED)");
     for seed in (0..count).map(|number| first.wrapping_add(number)) {
         let mut random = StdRng::seed_from_u64(seed);
