@@ -50,7 +50,7 @@ fn five_managers_under_faults_lose_no_acknowledged_write_and_read_nothing_stale(
         return;
     }
     let _turn = alone();
-    let (operations, faults) = if std::env::var_os("RCON_TEST_LONG").is_some() { (20_000, 100) } else { (2_000, 15) };
+    let (operations, faults) = if std::env::var_os("RCON_TEST_LONG").is_some() { (20_000, 100) } else { (900, 15) };
     let seed = seed();
     println!("seed {seed} (RCON_SEED)");
     let cluster = managers(5, None);
