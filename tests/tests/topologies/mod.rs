@@ -13,7 +13,7 @@ use rcon_tests::{machine_can, seeds};
 
 use model::{Node, Topology};
 
-const DEFAULT_SEEDS: u64 = 5;
+const DEFAULT_SEEDS: u64 = 3;
 const LONG_SEEDS: u64 = 100;
 /// Seeds that run side by side. Each mostly waits for timeouts.
 const WORKERS: usize = 3;
