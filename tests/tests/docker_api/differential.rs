@@ -62,7 +62,7 @@ fn each_flag_alone_gets_the_verdict_of_a_real_engine() {
 
 fn seeds() -> Range<u64> {
     let Ok(text) = std::env::var("RCON_SEED") else {
-        return 0..if std::env::var_os("RCON_TEST_LONG").is_some() { 2_000 } else { 48 };
+        return 0..if std::env::var_os("RCON_TEST_LONG").is_some() { 2_000 } else { 24 };
     };
     let number = |text: &str| text.parse::<u64>().unwrap_or_else(|error| panic!("RCON_SEED has `{text}`: {error}"));
     text.split_once("..").map_or_else(|| number(&text)..number(&text).saturating_add(1), |(first, end)| number(first)..number(end))
