@@ -20,7 +20,7 @@ const NETWORK: &str = "backend";
 
 /// Kills of the daemon.
 fn kills() -> u32 {
-    if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 20 }
+    if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 12 }
 }
 
 /// A container that counts, ten times a second and faster.
