@@ -249,7 +249,7 @@ fn check_endpoints(state: &State, id: NetworkId, network: &v1::Network) -> Resul
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 96 } else { 32 }))]
 
     #[test]
     fn every_state_keeps_its_invariants_and_every_outcome_its_promise(txns in proptest::collection::vec(transaction(), 1..120)) {

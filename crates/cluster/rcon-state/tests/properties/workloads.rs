@@ -119,7 +119,7 @@ fn check_change(before: &State, after: &State, txn: &v1::Txn, dirty: &BTreeSet<O
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 48 } else { 16 }))]
 
     #[test]
     fn services_tasks_secrets_and_volumes_keep_their_invariants(history in history(), has_pins in proptest::bool::weighted(0.25)) {
