@@ -109,6 +109,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 256 } else { 64 }))]
+
         #[test]
         fn updates_lead_to_the_full_snapshot(rounds in any_changes()) {
             let locals = locals();

@@ -138,6 +138,8 @@ fn lists_are_parsed_once_for_each_version_of_a_template_in_an_epoch() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 256 } else { 64 }))]
+
     #[test]
     fn the_cached_policy_is_the_full_one_and_covers_every_interface(rounds in any_changes(), choices in any::<[u8; 8]>()) {
         let (mut cache, mut world) = (supporting(true), World::new());
