@@ -9,7 +9,7 @@ fn only_an_adopt_puts_other_files_in_the_place_of_a_copy_and_it_refuses_an_empty
     let Some(cluster) = cluster(2) else { return };
     let (h1, h2) = (cluster.rconctl("h1"), cluster.rconctl("h2"));
     create_on_h2(&cluster, "");
-    let reader = "--init --constraint node.hostname==h1 --mount src=data,dst=/data,readonly";
+    let reader = "--init --update-monitor 1s --constraint node.hostname==h1 --mount src=data,dst=/data,readonly";
     h1.line(&format!("service create -q --no-resolve-image --name reader --mode global {reader} {IMAGE} sleep 1000")).unwrap();
     assert!(h1.line("volume adopt data h1").unwrap_err().to_string().contains("has no data"));
 

@@ -9,7 +9,8 @@ fn a_deploy_names_an_images_volume_a_renamed_service_and_a_clash_of_stack_names(
     let Some(cluster) = cluster(2) else { return };
     let deploy = |arguments: &str, service: &str, image: &str, mount: &str| {
         let (file, volume) = (lab_file(&cluster, "compose.yaml"), mount.split(':').next().unwrap());
-        let definition = format!("image: {image}, command: sleep 1000, stop_signal: KILL, volumes: ['{mount}']");
+        let quick = "stop_signal: KILL, deploy: {update_config: {monitor: 1s}}";
+        let definition = format!("image: {image}, command: sleep 1000, {quick}, volumes: ['{mount}']");
         std::fs::write(&file, format!("services: {{{service}: {{{definition}}}}}\nvolumes: {{{volume}: {{}}}}")).unwrap();
         shell(&cluster, "h1", &format!("rconctl stack deploy --resolve-image never -c {file} {arguments} 2>&1 >stdout"))
     };

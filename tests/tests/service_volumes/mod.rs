@@ -35,7 +35,7 @@ fn cluster(hosts: usize) -> Option<Cluster> {
 /// Creates a service that mounts the volume `data`.
 fn create(manager: Rconctl<'_>, name: &str, flags: &str) {
     let common = "--detach --no-resolve-image --stop-signal KILL --restart-delay 100ms --reschedule-after 3s --mount src=data,dst=/data";
-    manager.line(&format!("service create --name {name} {common} {flags} {IMAGE} {SERVER}")).unwrap();
+    manager.line(&format!("service create --name {name} {common} --update-monitor 1s {flags} {IMAGE} {SERVER}")).unwrap();
 }
 
 /// Runs the service `db` on h2, with nothing but its volume to keep it there.

@@ -129,7 +129,7 @@ fn a_repeated_move_succeeds_and_keeps_the_original_of_a_copy_that_its_service_ma
     let h1 = cluster.rconctl("h1");
     let mount = "src=data,dst=/data,volume-label=rcon.may-be-empty=true";
     h1.line("node update --availability pause h1").unwrap();
-    h1.line(&format!("service create --name db --no-resolve-image --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
+    h1.line(&format!("service create -d --name db --no-resolve-image --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
     wait_for_db(h1, "h2", 1);
     h1.line("node update --availability active h1").unwrap();
     move_leaving_the_original(&cluster, "h1");
