@@ -135,7 +135,7 @@ fn a_published_port_is_closed_by_the_firewall_of_each_node_until_the_named_comma
     }
     let rconctl = |line: &str| shell(&cluster, "h1", &format!("rconctl {line} 2>&1")).unwrap();
     rconctl("network create --driver overlay --attachable --ipv6 app");
-    let service = "service create --no-resolve-image --network app";
+    let service = "service create --no-resolve-image --network app --update-monitor 1s";
     let stack = format!("services:\n  web: {{image: '{IMAGE}', init: true, command: httpd -f -h /www, ports: ['8084:80']}}");
     for (port, command) in [
         (8080, format!("run -d -p 8080:80 {}", *SERVER)),

@@ -230,7 +230,7 @@ fn a_wait_for_a_service_names_the_node_on_which_its_port_is_taken() {
         finished.stderr
     };
     let create = |name: &str, port: u16| {
-        let flags = "--no-resolve-image --init --constraint node.hostname==h2";
+        let flags = "--no-resolve-image --init --constraint node.hostname==h2 --update-monitor 1s";
         warnings(&format!("service create {flags} --name {name} -p {port}:80 {IMAGE} httpd -f"))
     };
     let taken = create("web", 8080);

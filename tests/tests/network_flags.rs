@@ -104,7 +104,7 @@ fn a_verbose_inspect_lists_the_services_of_an_overlay() {
     let Some(cluster) = host(HostOptions::default()) else { return };
     cluster.init();
     shell(&cluster, "rconctl network create -d overlay --subnet 10.50.0.0/24 wide");
-    shell(&cluster, &format!("rconctl service create --no-resolve-image --name web --network wide {IMAGE} sleep 1000"));
+    shell(&cluster, &format!("rconctl service create --no-resolve-image --update-monitor 1s --name web --network wide {IMAGE} sleep 1000"));
     let web = &cluster.rconctl("h1").object(&["network", "inspect", "--verbose", "wide"]).unwrap()["Services"]["web"];
     assert_eq!((&web["VIP"], &web["Tasks"][0]["Info"]["Host IP"]), (&"10.50.0.2".into(), &"10.99.0.11".into()));
 }

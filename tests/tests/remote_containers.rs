@@ -69,7 +69,8 @@ fn a_dead_node_costs_a_warning_and_info_says_what_is_missing() {
     let cluster = Cluster::one_manager(2);
     let h1 = cluster.rconctl("h1");
     ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
-    h1.line(&format!("service create -q --no-resolve-image --name web --replicas 2 --replicas-max-per-node 1 {SERVER}")).unwrap();
+    let flags = "--replicas 2 --replicas-max-per-node 1 --update-monitor 1s";
+    h1.line(&format!("service create -q --no-resolve-image --name web {flags} {SERVER}")).unwrap();
     assert!(h1.line("info").unwrap().contains(" Nodes: 2 (all ready)\n Managers: 1 (1 reachable, leader: h1)\n Quorum: yes"));
     let lists_h1_and_warns = || {
         let listed = h1.finish(&["ps", "--cluster", "--format", "{{.Node}}"]).unwrap();

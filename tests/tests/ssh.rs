@@ -14,7 +14,8 @@ fn a_context_over_ssh_carries_commands_streams_terminals_and_signals_to_any_node
     assert_eq!(run("RCON_HOST=ssh://root@10.99.0.11:22/run/rcond/rcond.sock rconctl info --format '{{.Name}}'"), "h1");
     run("rconctl context create prod --host ssh://gateway && rconctl context use prod");
     assert_eq!(run("rconctl context ls --format '{{.Name}} {{.Current}}'"), "default false\nprod true");
-    run(&format!("rconctl service create --quiet --no-resolve-image --name db --constraint node.hostname==h2 --init {IMAGE} sleep 1000"));
+    let flags = "--constraint node.hostname==h2 --init --update-monitor 1s";
+    run(&format!("rconctl service create --quiet --no-resolve-image --name db {flags} {IMAGE} sleep 1000"));
 
     let copied = run("head -c 8000000 /dev/urandom >in && rconctl service exec -i db.1 cat <in >out && cmp in out && wc -c <out");
     assert_eq!(copied, "8000000");

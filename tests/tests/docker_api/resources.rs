@@ -114,7 +114,7 @@ fn overlays_are_shown_with_their_services_and_removed_once_the_tasks_have_stoppe
     let [id, _, _] = ["used", "unused", "reserved"].map(create);
     expect(&docker, 409, "POST /networks/create", json!({"Name": "used"}));
     h1.run(&["create", "--network", "reserved", IMAGE, "true"]).unwrap();
-    h1.run(&["service", "create", "--name", "web", "--network", "used", "--stop-grace-period", "2s", IMAGE, "sleep", "600"]).unwrap();
+    h1.line(&format!("service create --name web --network used --stop-grace-period 2s --update-monitor 1s {IMAGE} sleep 600")).unwrap();
 
     let network = eventually("the task is on the network", || {
         let network = docker.get(&format!("/networks/{}?verbose=true&scope=swarm", &id[..12]))?;

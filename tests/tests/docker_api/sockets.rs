@@ -123,7 +123,8 @@ fn the_read_only_socket_lists_and_watches_but_shows_no_secrets_and_changes_nothi
          rconctl run -d --name web {hidden} {IMAGE} sh -c 'echo hunter2; sleep 1000'
          rconctl exec web echo hunter2
          echo hunter2 | rconctl config create settings -
-         rconctl service create --no-resolve-image --name shop --config settings {hidden} {IMAGE} sh -c 'echo hunter2; sleep 1000'
+         rconctl service create --no-resolve-image --name shop --update-monitor 1s --config settings {hidden} \
+             {IMAGE} sh -c 'echo hunter2; sleep 1000'
          rconctl service update --detach --label-add version=2 shop"
     ))
     .unwrap();

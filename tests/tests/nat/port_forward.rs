@@ -92,8 +92,8 @@ fn a_laptop_reaches_a_service_behind_nat_over_ssh_through_stalls_updates_and_res
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
     let (h1, h2, here) = (cluster.rconctl("h1"), cluster.rconctl("h2"), cluster.lab.status().unwrap().fabric.netns);
     laptop.run("ip link set lo up").unwrap();
-    let placement = "--constraint node.hostname==h2 --network backend";
-    h1.line(&format!("service create --quiet --no-resolve-image --name db {placement} --init {IMAGE} sleep 1000")).unwrap();
+    let flags = "--constraint node.hostname==h2 --network backend --update-monitor 1s";
+    h1.line(&format!("service create --quiet --no-resolve-image --name db {flags} --init {IMAGE} sleep 1000")).unwrap();
     let server = || listen(&cluster, "h2", &h2.line("ps -q").unwrap(), "127.0.0.1:5432");
     let listener = server();
     let mut terminal = laptop.terminal("rconctl -H ssh://gateway port-forward 15432:5432 db.1");

@@ -80,7 +80,7 @@ fn a_container_that_turns_ipv6_off_has_no_such_address() {
     assert!(!hosts.contains(':'), "{hosts}");
 
     let sysctl = "--sysctl=net.ipv6.conf.all.disable_ipv6=1";
-    h1.run(&["service", "create", "--name", "web", sysctl, "--network", "wide", IMAGE, "sleep", "600"]).unwrap();
+    h1.line(&format!("service create --name web {sysctl} --network wide --update-monitor 1s {IMAGE} sleep 600")).unwrap();
     let wide = h1.object(&["network", "inspect", "wide"]).unwrap();
     let endpoints: Vec<&Value> = wide["Containers"].as_object().unwrap().values().collect();
     let with_ipv6: Vec<&Value> =

@@ -43,8 +43,8 @@ fn a_read_only_bind_of_the_socket_reads_in_full_and_neither_changes_nor_extracts
         "rconctl tag {IMAGE} team/tools:1
          echo settings | rconctl config create settings -
          rconctl run -d --name web --env KEY=hunter2 {IMAGE} sh -c 'echo hunter2; sleep 1000'
-         rconctl service create --no-resolve-image --name proxy --init --env KEY=hunter2 {curl} --mount {READ_ONLY} {IMAGE} \
-             sh -c 'echo hunter2; sleep 1000'"
+         rconctl service create --no-resolve-image --name proxy --init --env KEY=hunter2 {curl} --mount {READ_ONLY} \
+             --update-monitor 1s {IMAGE} sh -c 'echo hunter2; sleep 1000'"
     ))
     .unwrap();
     let task = tasks(&full, 1).remove(0);
