@@ -1,14 +1,20 @@
 //! A command on a host, run to its end within a deadline, with everything it printed.
 
 use std::io::Read;
+use std::os::fd::AsFd;
 use std::process::{ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use nix::poll::{PollFd, PollFlags, poll};
+
 use crate::error::LabError;
 use crate::lab::Lab;
 use crate::limits;
-use crate::wait;
+use crate::{process, wait};
+
+/// How long a command is awaited before its deadline and Ctrl-C are checked again.
+const CHECK_INTERVAL_MS: u16 = 250;
 
 /// What became of a command.
 #[derive(Clone, Debug)]
@@ -37,7 +43,12 @@ impl Lab {
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|source| LabError::Spawn { command: line.clone(), source })?;
         let readers = [child.stdout.take().map(read_all), child.stderr.take().map(read_all)];
+        let pidfd = i32::try_from(child.id()).ok().and_then(|pid| process::pidfd(pid).ok().flatten());
         let ended = wait::until(&format!("`{line}` ends on `{host}`"), deadline, || {
+            if let Some(pidfd) = &pidfd {
+                // It only shortens the wait, so its failure does not matter.
+                let _ = poll(&mut [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)], CHECK_INTERVAL_MS);
+            }
             child.try_wait().map_err(|source| LabError::Spawn { command: line.clone(), source })
         });
         if ended.is_err() {
