@@ -92,7 +92,8 @@ fn the_guide_to_network_policy_works() {
 #[test]
 fn the_guide_to_services_works() {
     let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], || Cluster::one_manager(3)) else { return };
-    script::run(&cluster, &read(SERVICES));
+    // The page changes this service often, and each change waits for the monitor time.
+    script::run(&cluster, &read(SERVICES).replace("create --name web", "create --update-monitor 1s --rollback-monitor 1s --name web"));
 }
 
 #[test]
