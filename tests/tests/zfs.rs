@@ -104,17 +104,22 @@ fn a_container_on_zfs_is_a_clone_of_its_image_and_outlives_an_export_of_the_pool
     });
 }
 
+/// These share a pool, which takes longer to set up than they do to run.
 #[test]
-fn an_image_is_built_on_a_zfs_that_cannot_be_an_upper_directory_of_overlayfs() {
+fn builds_and_quotas_work_on_zfs_and_an_exported_pool_is_refused() {
     let Some(host) = Host::start() else { return };
+    an_image_is_built_although_zfs_cannot_be_an_upper_directory_of_overlayfs(&host);
+    a_container_writes_no_more_than_its_quota(&host);
+    a_data_directory_is_refused_until_its_pool_is_imported(&host);
+}
+
+fn an_image_is_built_although_zfs_cannot_be_an_upper_directory_of_overlayfs(host: &Host) {
     let steps = "RUN rm -r /www /bin/vi && mkdir /www\nCOPY page /www/\nRUN ls /www /bin/vi > /seen || true";
     host.shell(&format!("mkdir app; touch app/page; echo 'FROM {IMAGE}\n{steps}' > app/Dockerfile; rconctl build -t app app")).unwrap();
     assert_eq!(host.shell("rconctl run --rm --network none app sh -c 'cat /seen; ls /www'").unwrap(), "/www:\npage\npage");
 }
 
-#[test]
-fn a_container_on_zfs_writes_no_more_than_its_quota() {
-    let Some(host) = Host::start() else { return };
+fn a_container_writes_no_more_than_its_quota(host: &Host) {
     let h1 = host.0.rconctl("h1");
     let write = ["--rm", "--network", "none", IMAGE, "dd", "if=/dev/urandom", "of=/big", "bs=1M", "count=24"];
     let complaint = h1.fail(&[&["run", "--storage-opt", "size=8m"], &write[..]].concat()).unwrap();
@@ -194,9 +199,7 @@ fn an_unmounted_data_directory_is_refused_even_if_zfs_does_not_mount_it_automati
     }
 }
 
-#[test]
-fn a_data_directory_is_refused_until_its_pool_is_imported() {
-    let Some(host) = Host::start() else { return };
+fn a_data_directory_is_refused_until_its_pool_is_imported(host: &Host) {
     host.stop_daemon();
     host.shell("truncate -s 256M second; zpool create -o cachefile=none -m $PWD/pool/second second $PWD/second").unwrap();
     host.start_daemon("second/data");
