@@ -24,6 +24,14 @@ pub struct Task {
     pub error: String,
 }
 
+impl Task {
+    /// Whether it runs and is meant to.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.state == "Running" && self.desired == "Running"
+    }
+}
+
 impl Rconctl<'_> {
     /// Runs the words of a line, in which single quotes keep a word together, and gives what it printed.
     pub fn line(&self, line: &str) -> anyhow::Result<String> {
@@ -51,15 +59,16 @@ impl Rconctl<'_> {
 
     /// The tasks of a service that run and are meant to.
     pub fn running_tasks(&self, service: &str) -> anyhow::Result<Vec<Task>> {
-        Ok(self.tasks(service)?.into_iter().filter(|task| task.state == "Running" && task.desired == "Running").collect())
+        Ok(self.tasks(service)?.into_iter().filter(Task::is_running).collect())
     }
 
     /// Waits until exactly `count` tasks of a service run, and gives them.
     #[track_caller]
     pub fn wait_for_tasks(&self, service: &str, count: usize) -> Vec<Task> {
         eventually(&format!("{count} tasks of {service} run"), || {
-            let running = self.running_tasks(service)?;
-            ensure!(running.len() == count, "{:#?}", self.tasks(service)?);
+            let tasks = self.tasks(service)?;
+            let running: Vec<Task> = tasks.iter().filter(|task| task.is_running()).cloned().collect();
+            ensure!(running.len() == count, "{tasks:#?}");
             Ok(running)
         })
     }

@@ -55,7 +55,8 @@ fn create_on_h2(cluster: &Cluster, flags: &str) {
 #[track_caller]
 fn wait_for_db(manager: Rconctl<'_>, node: &str, starts: usize) {
     eventually(&format!("db runs on {node} after {starts} starts"), || {
-        ensure!(matches!(&manager.running_tasks("db")?[..], [task] if task.node == node), "{:#?}", manager.tasks("db")?);
+        let tasks = manager.tasks("db")?;
+        ensure!(tasks.iter().filter(|task| task.is_running()).map(|task| task.node.as_str()).eq([node]), "{tasks:#?}");
         let seen = manager.line("service exec db.1 cat /data/starts")?.lines().count();
         ensure!(seen == starts, "{seen} starts");
         Ok(())
