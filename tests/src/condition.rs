@@ -7,7 +7,7 @@ use rcon_lab::wait;
 /// How long a test waits for what should take seconds at most.
 const USUAL_DEADLINE: Duration = Duration::from_secs(30);
 /// The longest extra pause between two attempts.
-const LONGEST_BACKOFF: Duration = Duration::from_millis(250);
+const LONGEST_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Tries until it succeeds and gives its value; panics with the last failure after half a minute.
 #[track_caller]
