@@ -263,10 +263,18 @@ fn what_one_crate_alone_may_use_is_used_by_no_other() {
 #[test]
 fn no_tokio_is_below_a_pure_crate() {
     let packages = packages();
-    for name in PURE.iter().filter(|name| packages.contains_key(**name)) {
-        let tree = cargo(&["tree", "--offline", "--edges", "normal", "--prefix", "none", "--package", name]);
-        let tokio: Vec<&str> = tree.lines().filter(|line| line.starts_with("tokio")).collect();
-        assert!(tokio.is_empty(), "{name} depends on {tokio:?}");
+    let pure: Vec<&str> = PURE.iter().copied().filter(|name| packages.contains_key(*name)).collect();
+    let tokio_below = |names: &[&str]| -> Vec<String> {
+        let mut arguments = vec!["tree", "--offline", "--edges", "normal", "--prefix", "none"];
+        arguments.extend(names.iter().flat_map(|name| ["--package", *name]));
+        cargo(&arguments).lines().filter(|line| line.starts_with("tokio")).map(str::to_owned).collect()
+    };
+    // Each call takes a second, and the tree of all contains that of each.
+    if !tokio_below(&pure).is_empty() {
+        for name in pure {
+            let tokio = tokio_below(&[name]);
+            assert!(tokio.is_empty(), "{name} depends on {tokio:?}");
+        }
     }
 }
 
