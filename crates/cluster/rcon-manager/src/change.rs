@@ -406,7 +406,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: if std::env::var_os("RCON_TEST_LONG").is_some() { 128 } else { 32 }, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 128 } else { 32 }))]
 
         #[test]
         fn shared_parts_lead_to_the_whole_sets(events in collection::vec((event(), any::<bool>(), any::<u8>()), 1..80)) {

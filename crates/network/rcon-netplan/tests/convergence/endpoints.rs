@@ -72,7 +72,7 @@ fn check(state: &mut Wanted, old: &HostNetwork, new: &HostNetwork) -> Result<boo
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 50 }, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 50 }))]
 
     #[test]
     fn an_update_of_endpoints_equals_a_full_one(

@@ -57,7 +57,7 @@ pub fn any_aspects() -> impl Strategy<Value = u32> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 50 }, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 200 } else { 50 }))]
 
     #[test]
     fn an_incremental_update_equals_a_full_one(first in any_world(), rounds in prop::collection::vec((any_world(), any_aspects()), 1..8)) {

@@ -44,7 +44,7 @@ fn text(steps: &[rcon_netplan::Step]) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: if std::env::var_os("RCON_TEST_LONG").is_some() { 2_000 } else { 400 }, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 2_000 } else { 400 }))]
 
     #[test]
     fn one_pass_is_enough_from_any_state(rounds in prop::collection::vec((worlds::any_world(), damage::any_damages()), 1..5)) {
