@@ -1,9 +1,11 @@
-//! What people run through `./dev`: the lab, the demo and the benches. It builds nothing; `./dev` has done that.
+//! What people run through `./dev`: the lab, the demo, the benches, and the plan and summary of tests.
+//! It builds nothing; `./dev` has done that.
 
 mod bench;
 mod demo;
 mod lab;
 mod reference;
+mod testing;
 mod vms;
 
 use std::process::ExitCode;
@@ -34,6 +36,9 @@ enum Command {
     Vms(vms::VmsArgs),
     /// Regenerate the references of commands, settings and metrics
     Reference(reference::ReferenceArgs),
+    /// Plan a run of the tests, and judge its results
+    #[command(subcommand)]
+    Test(testing::TestCommand),
 }
 
 fn main() -> ExitCode {
@@ -43,6 +48,7 @@ fn main() -> ExitCode {
         Command::Lab(arguments) => lab::run(arguments),
         Command::Vms(arguments) => vms::run(arguments),
         Command::Reference(arguments) => reference::run(&arguments),
+        Command::Test(command) => testing::run(&command),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error}");
