@@ -86,8 +86,8 @@ fn compare(script: &str, client: Client) {
         return;
     };
     let is_current = client == Client::CurrentCli && Docker::engine(lab, "h2", &engine).get("/v1.50/version").is_ok();
-    if !is_current && lines.iter().any(|line| line.ends_with(CURRENT_ONLY)) {
-        eprintln!("SKIPPED: the lines of `{script}` that need the current CLI and Docker Engine 28");
+    if client == Client::CurrentCli && !is_current && lines.iter().any(|line| line.ends_with(CURRENT_ONLY)) {
+        eprintln!("SKIPPED: the lines of `{script}` that need Docker Engine 28");
     }
     let api_version = if is_current { "1.50" } else { "1.41" };
     let commands: Vec<String> = lines.iter().map(|line| line.trim_end_matches(CURRENT_ONLY).to_owned()).collect();
