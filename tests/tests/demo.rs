@@ -13,7 +13,7 @@ fn every_step_of_the_demo_holds() {
     let program = Binaries::find().unwrap().program("xtask");
     let output = Command::new(&program).args(["demo", "--check", "--lab", &format!("demo-{}", std::process::id())]).output().unwrap();
     let (told, complaints) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    println!("{told}");
+    println!("{told}{complaints}");
     assert!(output.status.success(), "{told}{complaints}");
     let steps: Vec<&str> = told.lines().collect();
     assert!(steps.len() >= 14, "{told}");

@@ -134,7 +134,7 @@ fn every_step_of_the_demo_holds_on_debians_and_a_host_of_the_other_kind() {
     let output =
         Command::new(&program).args(["vms", "--lab", &format!("demo-{}", std::process::id()), "demo", "--check"]).output().unwrap();
     let (told, complaints) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    println!("{told}");
+    println!("{told}{complaints}");
     assert!(output.status.success() && told.lines().count() >= 16, "{told}{complaints}");
     assert!((1..).zip(told.lines()).all(|(number, step)| step.starts_with(&format!("ok {number} "))), "{told}");
 }
