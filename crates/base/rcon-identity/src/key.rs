@@ -159,12 +159,6 @@ impl WireGuardKey {
         Zeroizing::new(base64::engine::general_purpose::STANDARD.encode(self.secret.as_bytes()))
     }
 
-    /// The private half, for the tunnel alone.
-    #[must_use]
-    pub fn private_bytes(&self) -> Zeroizing<[u8; 32]> {
-        Zeroizing::new(self.secret.to_bytes())
-    }
-
     /// The public half, which the cluster knows.
     #[must_use]
     pub fn public_bytes(&self) -> [u8; 32] {

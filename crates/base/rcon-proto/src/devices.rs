@@ -69,12 +69,6 @@ impl v1::TaskSpec {
     pub fn shared_devices(&self) -> &[v1::DeviceRequest] {
         self.container.as_ref().and_then(|container| container.security.as_ref()).map_or(&[], |security| &security.device_requests)
     }
-
-    /// Whether it has requests of either sort.
-    #[must_use]
-    pub fn requests_devices(&self) -> bool {
-        !self.reserved_devices().is_empty() || !self.shared_devices().is_empty()
-    }
 }
 
 impl v1::NodeDescription {

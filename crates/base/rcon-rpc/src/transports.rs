@@ -1,15 +1,15 @@
-//! Channels over byte streams that the caller provides: the pipes of `ssh`, or a connection that a node behind NAT or a manager
-//! has opened. Also probes of whether a node can be dialled.
+//! Channels over byte streams that the caller provides, such as the pipes of `ssh`.
+//! Also probes of whether a node can be dialled.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use rcon_identity::{Identity, IdentityError, JoinSecret, JoinToken, joining_config};
+use rcon_identity::{Identity, JoinSecret, JoinToken, joining_config};
 use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     Address, Channel, ConnectError,
-    channel::{across_hosts, transport, with_certificate, within_host},
+    channel::{transport, within_host},
     dial, limits,
 };
 
@@ -34,64 +34,6 @@ where
         async move { opening.await.map_err(ConnectError::Transport) }
     }))
     .with_format()
-}
-
-/// Like [`crate::connect`], but over the stream that `offered` yields; `address` is dialled only if it yields none. TLS runs inside
-/// that stream, so it need not be trusted. Must be called inside a tokio runtime.
-///
-/// # Errors
-/// When TLS cannot be set up.
-pub fn connect_reverse<S, F>(
-    address: &Address,
-    identity: &Arc<Identity>,
-    expected: NodeId,
-    offered: impl Fn() -> F + Clone + Send + Sync + 'static,
-) -> Result<Channel, IdentityError>
-where
-    S: ByteStream + 'static,
-    F: Future<Output = Option<S>> + Send + 'static,
-{
-    let (address, config) = (address.clone(), identity.client_config(Some(expected))?);
-    let connect = move || {
-        let (offer, fallback) = (offered(), address.clone());
-        let stream = async move {
-            let stream: Box<dyn ByteStream> = match offer.await {
-                Some(stream) => Box::new(stream),
-                None => Box::new(dial::tcp(&fallback).await?),
-            };
-            Ok(stream)
-        };
-        dial::handshake(address.clone(), Arc::clone(&config), stream)
-    };
-    Ok(with_certificate(identity, move || transport(across_hosts(), connect.clone())))
-}
-
-/// Like [`crate::connect`], but if `address` fails or has not answered within `head_start`, the stream that `open` yields is tried too.
-/// TLS runs inside that stream, so it need not be trusted. Must be called inside a tokio runtime.
-///
-/// # Errors
-/// When TLS cannot be set up.
-pub fn connect_with_fallback<S, F>(
-    address: &Address,
-    identity: &Arc<Identity>,
-    expected: NodeId,
-    head_start: Duration,
-    open: impl Fn() -> F + Clone + Send + Sync + 'static,
-) -> Result<Channel, IdentityError>
-where
-    S: ByteStream + 'static,
-    F: Future<Output = Result<S, Failure>> + Send + 'static,
-{
-    let (address, config) = (address.clone(), identity.client_config(Some(expected))?);
-    let connect = move || {
-        let (dialled, opening) = (address.clone(), open());
-        let tcp = async move { dial::tcp(&dialled).await.map(|stream| Box::new(stream) as Box<dyn ByteStream>) };
-        let other = async move { opening.await.map(|stream| Box::new(stream) as Box<dyn ByteStream>).map_err(ConnectError::Transport) };
-        // Whole handshakes are compared: another host of this site may have the node's private address.
-        let direct = Box::pin(dial::handshake(address.clone(), Arc::clone(&config), tcp));
-        first_of(direct, head_start, Box::pin(dial::handshake(address.clone(), Arc::clone(&config), other)))
-    };
-    Ok(with_certificate(identity, move || transport(across_hosts(), connect.clone())))
 }
 
 /// Whichever succeeds first, or else the error of `preferred`. `fallback` starts when that fails, or after `head_start`.

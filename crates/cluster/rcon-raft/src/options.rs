@@ -72,14 +72,6 @@ impl Default for Timing {
     }
 }
 
-impl Timing {
-    /// The silence after which a peer counts as unreachable: two elections and a half.
-    #[must_use]
-    pub const fn unreachable_after(&self) -> Duration {
-        Duration::from_millis(self.election_max_ms * 5 / 2)
-    }
-}
-
 /// What the disk must leave, so that a full one is not the end of a manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskLimits {

@@ -39,12 +39,6 @@ impl MembershipView {
         self.nodes(|p| p.votes)
     }
 
-    /// The nodes that follow without a vote.
-    #[must_use]
-    pub fn learners(&self) -> BTreeSet<NodeId> {
-        self.nodes(|p| !p.votes)
-    }
-
     /// The nodes that do not answer.
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<NodeId> {

@@ -64,7 +64,7 @@ pub use container_port::connect_in_namespace;
 pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
 pub use interface::{ContainerInterface, InterfaceSettings};
-pub use listeners::{listening_tcp_ports, tcp_listeners};
+pub use listeners::tcp_listeners;
 pub use policy::{PolicySupport, policy_support};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
 pub use rcon_packet::control::{

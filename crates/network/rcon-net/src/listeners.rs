@@ -3,7 +3,6 @@
 //! `/proc/net/tcp` has them too, but reading it walks the connection table of the whole host, which takes milliseconds.
 
 use std::{
-    collections::BTreeSet,
     fs::File,
     io,
     net::{IpAddr, SocketAddr},
@@ -26,18 +25,10 @@ const PORT_OFFSET: usize = 4;
 /// Where it has the local address.
 const ADDRESS_OFFSET: usize = 8;
 
-/// The ports on which sockets of the namespace at `path` listen, by IPv4 or IPv6. Blocks.
+/// The addresses on which sockets of the namespace at `path` listen, by IPv4 or IPv6. Blocks.
 ///
 /// # Errors
 /// When the namespace cannot be entered, or the kernel has no `tcp_diag`.
-pub fn listening_tcp_ports(path: &Path) -> io::Result<BTreeSet<u16>> {
-    Ok(tcp_listeners(path)?.iter().map(SocketAddr::port).collect())
-}
-
-/// The same with their addresses.
-///
-/// # Errors
-/// As [`listening_tcp_ports`].
 pub fn tcp_listeners(path: &Path) -> io::Result<Vec<SocketAddr>> {
     let found = dump(path, LISTENING, 0)?;
     Ok(found.iter().filter_map(|body| Some(SocketAddr::new(address_at(body, ADDRESS_OFFSET)?, local_port(body)?))).collect())
@@ -76,8 +67,9 @@ mod tests {
     fn a_listener_is_found_and_its_client_is_not() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        match listening_tcp_ports("/proc/self/ns/net".as_ref()) {
-            Ok(ports) => {
+        match tcp_listeners("/proc/self/ns/net".as_ref()) {
+            Ok(listeners) => {
+                let ports: Vec<u16> = listeners.iter().map(SocketAddr::port).collect();
                 assert!(ports.contains(&listener.local_addr().unwrap().port()));
                 assert!(!ports.contains(&client.local_addr().unwrap().port()));
             }

@@ -178,13 +178,6 @@ impl Default for NodeSettings {
 }
 
 impl HostNetwork {
-    /// The network and the endpoint that give `container` its default route.
-    #[must_use]
-    pub fn default_route_of(&self, container: ContainerId) -> Option<(&OverlayNetwork, &LocalEndpoint)> {
-        let of = move |endpoint: &&LocalEndpoint| endpoint.container == container && endpoint.default_route;
-        self.networks.values().find_map(|network| network.local.values().find(of).map(|endpoint| (network, endpoint)))
-    }
-
     /// The containers of this host that have an endpoint.
     #[must_use]
     pub fn containers(&self) -> BTreeSet<ContainerId> {
@@ -206,11 +199,6 @@ impl HostNetwork {
     }
 
     /// One endpoint of this host.
-    pub fn endpoint_mut(&mut self, id: EndpointId) -> Option<&mut LocalEndpoint> {
-        self.locals_mut().find_map(|local| local.get_mut(&id))
-    }
-
-    /// The same where its network is known, without a search through all of them.
     pub fn endpoint_on_mut(&mut self, network: NetworkId, id: EndpointId) -> Option<&mut LocalEndpoint> {
         let overlay = self.networks.get_mut(&network).map(|overlay| &mut overlay.local);
         let bridge = self.bridges.get_mut(&network).map(|bridge| &mut bridge.local);

@@ -14,8 +14,6 @@ pub const OVERLAY_LINK: &str = "rcl0";
 pub const WIREGUARD: &str = "rcw0";
 /// What an interface that rests on one of the host's is called until it is where it belongs.
 pub const NEWBORN: &str = "rcm0";
-/// Bridges, as a pattern of nftables.
-pub const ANY_BRIDGE: &str = "rcb*";
 /// VXLAN ports, as a pattern of nftables.
 pub const ANY_VXLAN: &str = "rcx*";
 /// TAP ports, as a pattern of nftables.

@@ -23,7 +23,7 @@ mod replay;
 
 pub use interface::{Action, Endpoint, Local, Observation, Peer, Reading, Rejected, Relay, Route, Status, Transport};
 pub use keys::SecretKey;
-pub use message::{MAGIC, is_probe, sender};
+pub use message::{MAGIC, sender};
 pub use peer_path::PeerPath;
 
 /// What the fuzz target needs of the private modules.

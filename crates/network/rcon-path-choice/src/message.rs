@@ -24,11 +24,6 @@ use crate::limits::{MAX_ADDRESSES, MAX_DATAGRAM, MAX_OBSERVED};
 /// The first bytes of every probe and answer. WireGuard's messages start with 1 to 4, so it ignores these.
 pub const MAGIC: [u8; 4] = [0xf7, b'r', b'c', b'p'];
 
-/// Whether a datagram, or a payload from a relay, is for [`PeerPath::receive`](crate::PeerPath::receive) rather than for WireGuard.
-pub fn is_probe(datagram: &[u8]) -> bool {
-    datagram.starts_with(&MAGIC)
-}
-
 /// The node that a probe claims to be from, to find its state machine. Nothing is authenticated yet.
 pub fn sender(datagram: &[u8]) -> Option<NodeId> {
     Some(nodes(datagram)?.0)

@@ -107,7 +107,7 @@ impl PeerPath {
         self.deadline = now;
     }
 
-    /// Takes a datagram for which [`is_probe`](crate::is_probe) holds, with the route that it came by.
+    /// Takes a datagram that starts with [`MAGIC`](crate::MAGIC), with the route that it came by.
     pub fn receive(&mut self, now: Instant, from: Route, datagram: &[u8]) -> Result<(), Rejected> {
         if message::nodes(datagram).ok_or(Rejected::Malformed)? != (self.peer.node, self.node) {
             return Err(Rejected::OtherNode);

@@ -70,7 +70,7 @@ impl Images {
             Some(requested) => (requested, OtherPlatforms::Skip),
             None => (Platform::host(), OtherPlatforms::Load),
         };
-        let loaded = archive::with_reader(upload, |reader| self.engine.load_images_with(platform, others, reader)).await?;
+        let loaded = archive::with_reader(upload, |reader| self.engine.load_images(platform, others, reader)).await?;
         for image in &loaded {
             let name = image.references.first().map_or_else(|| image.id.to_string(), ToString::to_string);
             self.record_event("load", image.id.to_string(), name);

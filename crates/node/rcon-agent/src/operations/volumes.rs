@@ -165,13 +165,13 @@ impl Volumes {
             v1::Compression::Gzip => Packing::Gzip,
             v1::Compression::Zstd => Packing::Zstd,
         };
-        Ok(archive::pieces_and_warnings(self.engine.export_volume_with_warnings(&asked.volume, packing, asked.pause)?))
+        Ok(archive::pieces_and_warnings(self.engine.export_volume(&asked.volume, packing, asked.pause)?))
     }
 
     /// Creates a volume from an archive. Nothing is kept of an incomplete upload.
     pub async fn import(&self, head: v1::CreateVolumeRequest, upload: Upload) -> Result<v1::VolumeView, Failure> {
         let asked = parse(head)?;
-        let import = |queue| async { Ok(self.engine.import_volume_with_warnings(asked, queue).await) };
+        let import = |queue| async { Ok(self.engine.import_volume(asked, queue).await) };
         match archive::with_queue(upload, import).await? {
             Ok((imported, warnings)) => Ok(self.published(v1::VolumeView { warnings, ..view(imported) }).await),
             Err(error) => Err(self.with_import_hint(error).await),
@@ -195,7 +195,7 @@ impl Volumes {
     pub async fn copy(&self, asked: v1::CopyVolumeRequest) -> Result<v1::VolumeView, Failure> {
         let v1::CopyVolumeRequest { source, target, pause } = asked;
         let target = parse(target.unwrap_or_default())?;
-        let (cloned, warnings) = self.engine.clone_volume_with_warnings(&source, target, pause).await?;
+        let (cloned, warnings) = self.engine.clone_volume(&source, target, pause).await?;
         Ok(self.published(v1::VolumeView { warnings, ..view(cloned) }).await)
     }
 

@@ -143,12 +143,7 @@ impl ManagerLink {
         known
     }
 
-    /// A manager says that it is at this address, which is tried beside the known ones. A node that has a session is told by that.
-    pub fn recalled(&self, manager: NodeId, address: &Address) {
-        self.recalled_at(manager, vec![address.clone()]);
-    }
-
-    /// [`ManagerLink::recalled`] with several addresses.
+    /// A manager says that it is at these addresses, which are tried beside the known ones. A node that has a session is told by that.
     pub(crate) fn recalled_at(&self, manager: NodeId, mut addresses: Vec<Address>) {
         let set = self.ledger.current();
         let known = manager_addresses::of(&set, manager, &self.seeds);

@@ -31,19 +31,11 @@ use crate::{
 
 impl Engine {
     /// All files of a volume as a tar stream: owners, modes, times, extended attributes, hard links and holes. With `pause`, the containers
-    /// that have it are frozen meanwhile.
+    /// that have it are frozen meanwhile. Also yields what the archive lacks, once it is complete.
     ///
     /// # Errors
     /// When there is none. What goes wrong later is the stream's last item.
-    pub fn export_volume(&self, name: &str, packing_as: Packing, pause: bool) -> Result<ArchiveOutput, EngineError> {
-        self.export_volume_with_warnings(name, packing_as, pause).map(|(archive, _)| archive)
-    }
-
-    /// The same, and what the archive lacks, once it is complete.
-    ///
-    /// # Errors
-    /// As [`Engine::export_volume`].
-    pub fn export_volume_with_warnings(
+    pub fn export_volume(
         &self,
         name: &str,
         packing_as: Packing,
@@ -74,23 +66,11 @@ impl Engine {
         Ok((archive, warnings))
     }
 
-    /// Makes a volume of an archive (tar: plain, gzip or zstd), or fills one that is there and empty.
+    /// Makes a volume of an archive (tar: plain, gzip or zstd), or fills one that is there and empty. Also returns what was not restored.
     ///
     /// # Errors
     /// When the volume has files, a running container may write to it, the archive is bad, or the disk is full: all is as before then.
-    pub async fn import_volume(&self, request: VolumeRequest, archive: ArchiveInput) -> Result<VolumeInfo, EngineError> {
-        self.import_volume_with_warnings(request, archive).await.map(|(volume, _)| volume)
-    }
-
-    /// The same, and what was not restored.
-    ///
-    /// # Errors
-    /// As [`Engine::import_volume`].
-    pub async fn import_volume_with_warnings(
-        &self,
-        request: VolumeRequest,
-        archive: ArchiveInput,
-    ) -> Result<(VolumeInfo, Vec<String>), EngineError> {
+    pub async fn import_volume(&self, request: VolumeRequest, archive: ArchiveInput) -> Result<(VolumeInfo, Vec<String>), EngineError> {
         let unpacker = self.inner.options.unpacker.clone();
         let inner = self.inner.clone();
         let fill = move |to: &Path| unpack(&unpacker, Purpose::Volume, archive, to, &UnpackLimits::NONE);
@@ -130,24 +110,11 @@ impl Engine {
         self.inner.unhurried(clear).await
     }
 
-    /// Makes a volume with the files of another one, whose containers are frozen meanwhile with `pause`.
+    /// Makes a volume with the files of another one, whose containers are frozen meanwhile with `pause`. Also returns what was not kept.
     ///
     /// # Errors
     /// As [`Engine::import_volume`].
-    pub async fn clone_volume(&self, source: &str, request: VolumeRequest, pause: bool) -> Result<VolumeInfo, EngineError> {
-        self.clone_volume_with_warnings(source, request, pause).await.map(|(volume, _)| volume)
-    }
-
-    /// The same, and what was not kept.
-    ///
-    /// # Errors
-    /// As [`Engine::import_volume`].
-    pub async fn clone_volume_with_warnings(
-        &self,
-        source: &str,
-        request: VolumeRequest,
-        pause: bool,
-    ) -> Result<(VolumeInfo, Vec<String>), EngineError> {
+    pub async fn clone_volume(&self, source: &str, request: VolumeRequest, pause: bool) -> Result<(VolumeInfo, Vec<String>), EngineError> {
         let held = self.inner.hold_for_backup(source)?;
         let inner = self.inner.clone();
         let cloned = self.inner.unhurried(async move {

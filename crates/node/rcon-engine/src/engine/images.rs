@@ -13,15 +13,12 @@ use tokio::{
 };
 
 use crate::{
-    archive::{PIECE_BYTES, PieceWriter},
+    archive::{ArchiveOutput, PIECE_BYTES, PieceWriter},
     engine::{Engine, blocking},
     error::EngineError,
     limits::ARCHIVE_PIECES,
     snapshots::Snapshots,
 };
-
-/// An archive on its way out. An error is the last piece.
-pub type ArchiveStream = mpsc::Receiver<Result<Bytes, EngineError>>;
 
 impl Engine {
     /// Makes an image of a root file system as a tar stream, plain or compressed with gzip or zstd.
@@ -36,23 +33,11 @@ impl Engine {
         self.feed(archive, move |images, input| Ok(images.import(&request, input)?)).await
     }
 
-    /// Brings the images of an archive, as `save`, `docker save` and others write it.
+    /// Brings the images of an archive, as `save`, `docker save` and others write it. `others` decides about those of other platforms.
     ///
     /// # Errors
-    /// When the archive is bad, or the disk is full; no image is kept then that was not there.
+    /// When the archive is bad, all its images are skipped, or the disk is full; no image is kept then that was not there.
     pub async fn load_images(
-        &self,
-        platform: Platform,
-        archive: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<Vec<Loaded>, EngineError> {
-        self.load_images_with(platform, OtherPlatforms::Load, archive).await
-    }
-
-    /// [`Engine::load_images`], with a choice of what happens to images of other platforms.
-    ///
-    /// # Errors
-    /// Also when all images of the archive are skipped.
-    pub async fn load_images_with(
         &self,
         platform: Platform,
         others: OtherPlatforms,
@@ -63,7 +48,7 @@ impl Engine {
 
     /// Writes images as an archive, as fast as it is taken.
     #[must_use]
-    pub fn save_images(&self, names: Vec<String>) -> ArchiveStream {
+    pub fn save_images(&self, names: Vec<String>) -> ArchiveOutput {
         let (sender, pieces) = mpsc::channel(ARCHIVE_PIECES);
         let images = self.inner.images.clone();
         tokio::task::spawn_blocking(move || {

@@ -77,8 +77,6 @@ use crate::{
     volume::{BindReader, VolumeRecord},
 };
 
-pub use images::ArchiveStream;
-
 pub use builder::{directory_bytes, remove_directory};
 pub use commit::CommitRequest;
 use container::Container;

@@ -167,14 +167,6 @@ impl Engine {
         self.prune_selected_volumes(filters, |record| all || record.anonymous).await
     }
 
-    /// The same, but only of volumes that are directories of this host: not those of plugins, nor local ones with options.
-    ///
-    /// # Errors
-    /// As [`Engine::prune_volumes`].
-    pub async fn prune_plain_volumes(&self, all: bool, filters: &[String]) -> Result<PrunedVolumes, EngineError> {
-        self.prune_selected_volumes(filters, |record| (all || record.anonymous) && record.options.is_empty()).await
-    }
-
     /// The volumes that no container has and that pass the filters of a prune.
     ///
     /// # Errors
