@@ -63,7 +63,6 @@ impl<'a> Reachability<'a> {
             servers: servers.iter().map(|id| self.name(*id).to_owned()).collect(),
             networks: networks.into_iter().collect(),
             mesh: demands.iter().any(|demand| demand.network.is_none()),
-            ..Default::default()
         })
     }
 
@@ -148,7 +147,7 @@ mod tests {
         fixture.run_task(service, 1, nodes[0]);
         assert!(seen(&fixture, nodes).out_of_reach(nodes[0]).is_empty());
         let prediction = seen(&fixture, nodes).predict(&["web".to_owned()]).unwrap();
-        assert!(prediction.missing.is_empty() && prediction.mesh);
+        assert!(prediction.mesh);
         assert_eq!(prediction.nodes_to_ask, [nodes[0], nodes[1], nodes[2]].map(convert::id_bytes));
 
         let relays: Vec<NodeId> = fixture.state.relay_nodes().map(|(id, _)| id).collect();

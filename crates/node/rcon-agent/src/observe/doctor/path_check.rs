@@ -1,10 +1,10 @@
-//! `Doctor.CheckPaths`: the manager's prediction of missing paths, completed by the nodes' own reports.
+//! `Doctor.CheckPaths`: the missing paths, as reported by the nodes that the manager names.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use rcon_proto::{
     reachability::merge,
-    v1::{self, missing_path::Cause, peer_path::Kind},
+    v1::{self, missing_path::Cause},
 };
 use rcon_rpc::{
     Channel, status_to_failure,
@@ -32,7 +32,7 @@ pub struct PathChecker<'a> {
 }
 
 impl PathChecker<'_> {
-    /// Nodes that do not answer add nothing to the prediction.
+    /// Nodes that do not answer add nothing.
     ///
     /// # Errors
     /// When this host is no manager, or a service does not exist.
@@ -81,21 +81,13 @@ async fn report_of(channel: Channel) -> Result<v1::HostPaths, Status> {
     Ok(DiagnosisClient::new(channel).paths(v1::PathsRequest {}).await?.into_inner())
 }
 
-/// The missing paths that matter to the prediction's services. A tunnel that a node reports, as through a forwarded port, refutes it.
+/// The missing paths that matter to the prediction's services.
 fn combine(prediction: &v1::PathPrediction, reports: Vec<(String, v1::HostPaths)>) -> Vec<v1::MissingPath> {
-    let working: BTreeSet<(&str, &str)> = reports
-        .iter()
-        .flat_map(|(node, report)| report.peers.iter().map(move |path| (node.as_str(), path)))
-        .filter(|(_, path)| matches!(path.kind(), Kind::Direct | Kind::Relay))
-        .flat_map(|(node, path)| [(node, path.hostname.as_str()), (path.hostname.as_str(), node)])
-        .collect();
-    let stands = |path: &&v1::MissingPath| !working.contains(&(&path.from[..], &path.to[..]));
     let matters = |path: &&v1::MissingPath| {
         (prediction.servers.contains(&path.from) || prediction.servers.contains(&path.to))
             && (path.mesh && prediction.mesh || path.networks.iter().any(|network| prediction.networks.contains(network)))
     };
-    let reported = reports.iter().flat_map(|(_, report)| &report.missing).filter(matters);
-    merge(prediction.missing.iter().filter(stands).chain(reported).cloned().collect())
+    merge(reports.iter().flat_map(|(_, report)| &report.missing).filter(matters).cloned().collect())
 }
 
 #[cfg(test)]
@@ -103,23 +95,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_add_what_the_service_needs_and_refute_what_works() {
+    fn reports_add_what_the_service_needs() {
         let missing = |cause, to: &str, network: &str| v1::MissingPath {
             networks: vec![network.to_owned()],
             ..v1::MissingPath::new(cause, "", "").between("h2", to)
         };
         let prediction = v1::PathPrediction {
-            missing: vec![missing(Cause::PlainOverlay, "h3", "backend"), missing(Cause::PlainOverlay, "h4", "backend")],
             servers: ["h3", "h4", "h5", "h6"].map(str::to_owned).into(),
             networks: vec!["backend".to_owned()],
             ..Default::default()
         };
         let report = v1::HostPaths {
-            peers: vec![v1::PeerPath { hostname: "h3".into(), kind: Kind::Direct.into(), ..Default::default() }],
             missing: [("h5", "backend"), ("h6", "other"), ("h7", "backend")].map(|(to, on)| missing(Cause::NoRelay, to, on)).into(),
             ..Default::default()
         };
         let found: Vec<String> = combine(&prediction, vec![("h2".to_owned(), report)]).into_iter().map(|path| path.to).collect();
-        assert_eq!(found, ["h4", "h5"]);
+        assert_eq!(found, ["h5"]);
     }
 }
