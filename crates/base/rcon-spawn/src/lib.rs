@@ -4,6 +4,7 @@
 //! share one instance for the price of an allocation. Code that spawns a task for each request or packet calls tokio directly.
 
 mod chunk_reader;
+mod chunk_writer;
 
 use std::{
     any::Any,
@@ -13,6 +14,7 @@ use std::{
 };
 
 pub use chunk_reader::ChunkReader;
+pub use chunk_writer::ChunkWriter;
 use tokio::task::{JoinError, JoinHandle};
 
 /// What a large operation returns to other crates. The body of an `async fn` is compiled in each crate that awaits it, and is searched

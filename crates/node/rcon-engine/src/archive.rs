@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use rcon_image::{Purpose, UnpackLimits, Unpacker};
 use tokio::sync::mpsc;
 
@@ -24,35 +24,7 @@ pub type ArchiveOutput = mpsc::Receiver<Result<Bytes, EngineError>>;
 pub type ArchiveInput = mpsc::Receiver<io::Result<Bytes>>;
 
 /// The blocking end of an [`ArchiveOutput`].
-pub(crate) struct PieceWriter {
-    pieces: mpsc::Sender<Result<Bytes, EngineError>>,
-    current: BytesMut,
-}
-
-impl PieceWriter {
-    pub(crate) fn new(pieces: mpsc::Sender<Result<Bytes, EngineError>>) -> Self {
-        Self { pieces, current: BytesMut::with_capacity(PIECE_BYTES) }
-    }
-}
-
-impl Write for PieceWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(PIECE_BYTES - self.current.len());
-        self.current.extend_from_slice(&bytes[..taken]);
-        if self.current.len() == PIECE_BYTES {
-            self.flush()?;
-        }
-        Ok(taken)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if self.current.is_empty() {
-            return Ok(());
-        }
-        let piece = std::mem::replace(&mut self.current, BytesMut::with_capacity(PIECE_BYTES)).freeze();
-        self.pieces.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-}
+pub(crate) type PieceWriter = rcon_spawn::ChunkWriter<Bytes, EngineError, PIECE_BYTES>;
 
 /// A queue for an archive that comes out.
 pub(crate) fn output() -> (mpsc::Sender<Result<Bytes, EngineError>>, ArchiveOutput) {

@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rcon_spawn::ChunkWriter;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use super::{
     pack::pack_tree,
-    pieces::{PieceWriter, WAITING},
     place::{Destination, Source, own_name},
     unpack::unpack_tree,
 };
@@ -20,6 +20,10 @@ use crate::{
 
 /// Most links followed in one path (path_resolution(7)).
 const MAX_LINKS: usize = 40;
+/// Bytes of one message.
+const PIECE_BYTES: usize = 256 * 1024;
+/// Pieces that may wait.
+pub const WAITING: usize = 8;
 
 /// What is to be copied into a container.
 pub fn source(path: &str, follow: bool) -> Result<Source, Report> {
@@ -47,7 +51,7 @@ pub fn pack(path: String, follow: bool, name: String) -> Pieces {
         let pack = || {
             // Only the path itself is followed, not the links below it.
             let path = if follow { fs::canonicalize(&path)? } else { PathBuf::from(&path) };
-            pack_tree(&path, Path::new(if name.is_empty() { "." } else { &name }), PieceWriter::new(sender.clone()))
+            pack_tree(&path, Path::new(if name.is_empty() { "." } else { &name }), ChunkWriter::<_, _, PIECE_BYTES>::new(sender.clone()))
         };
         if let Err(error) = pack() {
             // Closed: the other side has failed, and says why.

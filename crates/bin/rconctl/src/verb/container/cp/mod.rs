@@ -2,7 +2,6 @@
 
 mod local;
 pub mod pack;
-pub mod pieces;
 mod place;
 mod remote;
 mod unpack;

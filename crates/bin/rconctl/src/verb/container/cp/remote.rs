@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
-    pieces::WAITING,
+    local::WAITING,
     place::{Destination, Source, own_name},
 };
 use crate::{
