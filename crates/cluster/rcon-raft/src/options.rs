@@ -1,6 +1,6 @@
 //! How a manager's consensus is set up.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc};
 
 use rcon_identity::Lock;
 use rcon_types::NodeId;
