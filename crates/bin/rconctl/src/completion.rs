@@ -11,6 +11,7 @@ use clap_complete::{
     env::Shells,
 };
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 
 use crate::{
     connect::Agent,
@@ -106,7 +107,7 @@ async fn names_of(kind: Kind, agent: &Agent) -> Result<Vec<String>, Report> {
             listed.into_iter().flat_map(|image| image.references).collect()
         }
         Kind::Volume => {
-            let listed = listing::volumes(agent, v1::ListVolumesRequest::default()).await?;
+            let listed = collect(agent.volumes().stream_list(v1::ListVolumesRequest::default())).await?;
             listed.volumes.into_iter().map(|volume| volume.name).collect()
         }
         Kind::Network => {

@@ -1,4 +1,4 @@
-//! Requests whose answers grow with the number of objects. The daemon evaluates their filters and streams the answer in batches.
+//! The lists that several commands ask for. The daemon evaluates their filters and streams the answer in batches.
 
 use rcon_proto::v1;
 use rcon_rpc::batches::collect;
@@ -8,26 +8,6 @@ use crate::{connect::Agent, report::Report};
 /// The containers that the request selects, newest first.
 pub async fn containers(agent: &Agent, request: v1::StreamContainersRequest) -> Result<Vec<v1::ContainerView>, Report> {
     Ok(collect(agent.containers().stream_list(request)).await?.containers)
-}
-
-/// Removes the stopped containers that match the filters.
-pub async fn prune_containers(agent: &Agent, request: v1::PruneContainersRequest) -> Result<v1::PruneContainersResponse, Report> {
-    Ok(collect(agent.containers().prune(request)).await?)
-}
-
-/// The resource usage of containers.
-pub async fn stats(agent: &Agent, request: v1::StatsRequest) -> Result<v1::StatsResponse, Report> {
-    Ok(collect(agent.containers().stream_stats(request)).await?)
-}
-
-/// The processes of a container.
-pub async fn processes(agent: &Agent, request: v1::ProcessesRequest) -> Result<v1::ProcessesResponse, Report> {
-    Ok(collect(agent.containers().stream_processes(request)).await?)
-}
-
-/// The files that a container has changed.
-pub async fn diff(agent: &Agent, request: v1::DiffRequest) -> Result<v1::DiffResponse, Report> {
-    Ok(collect(agent.files().stream_diff(request)).await?)
 }
 
 /// The images that match the filters.
@@ -42,31 +22,6 @@ pub async fn prune_images(agent: &Agent, request: v1::PruneImagesRequest) -> Res
         crate::output::warnings(std::slice::from_ref(&pruned.warning));
     }
     Ok(pruned)
-}
-
-/// The volumes that match the filters.
-pub async fn volumes(agent: &Agent, request: v1::ListVolumesRequest) -> Result<v1::ListVolumesResponse, Report> {
-    Ok(collect(agent.volumes().stream_list(request)).await?)
-}
-
-/// Removes unused volumes.
-pub async fn prune_volumes(agent: &Agent, request: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Report> {
-    Ok(collect(agent.volumes().stream_prune(request)).await?)
-}
-
-/// The disk usage of images, containers and volumes.
-pub async fn disk_usage(agent: &Agent, request: v1::MeasureRequest) -> Result<v1::MeasureResponse, Report> {
-    Ok(collect(agent.disk_usage().stream_measure(request)).await?)
-}
-
-/// The records of the build cache.
-pub async fn build_cache(agent: &Agent) -> Result<Vec<v1::BuildCacheRecord>, Report> {
-    Ok(collect(agent.builds().list_cache(v1::ListBuildCacheRequest {})).await?.records)
-}
-
-/// Prunes the build cache.
-pub async fn prune_build_cache(agent: &Agent, request: v1::PruneBuildCacheRequest) -> Result<v1::PruneBuildCacheResponse, Report> {
-    Ok(collect(agent.builds().prune_cache(request)).await?)
 }
 
 /// The networks of this host and, on a manager, of the cluster that match the filters.

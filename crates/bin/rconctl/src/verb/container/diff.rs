@@ -2,8 +2,9 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 
-use crate::{connect::Agent, listing, output::line, report::Outcome};
+use crate::{connect::Agent, output::line, report::Outcome};
 
 /// Example: rconctl diff web
 #[derive(Debug, ClapArgs)]
@@ -14,7 +15,7 @@ pub struct Args {
 
 /// Runs the verb: A is added, C changed, D deleted.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let changes = listing::diff(agent, v1::DiffRequest { container: args.container }).await?.changes;
+    let changes = collect(agent.files().stream_diff(v1::DiffRequest { container: args.container })).await?.changes;
     for change in changes {
         let letter = match change.kind() {
             v1::FileChangeKind::Added => 'A',

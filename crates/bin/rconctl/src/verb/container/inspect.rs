@@ -3,12 +3,12 @@
 use clap::Args as ClapArgs;
 use rcon_compat::container;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::FailureKind;
 use serde_json::Value;
 
 use crate::{
     connect::{Agent, answer},
-    listing,
     output::{InspectFormat, inspect_each},
     remote::{split, with_container, with_whereabouts},
     report::{Outcome, Report, invalid},
@@ -71,7 +71,7 @@ async fn names_no_node(report: &Report, reference: &str, agent: &Agent) -> bool 
 /// With Docker's fields for what a container has written itself, and for that and its image together. Other things have no such fields.
 async fn with_size(is_wanted: bool, mut object: Value, agent: &Agent) -> Result<Value, Report> {
     if is_wanted {
-        let measured = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: true }).await?;
+        let measured = collect(agent.disk_usage().stream_measure(v1::MeasureRequest { without_volumes: true })).await?;
         if let Some(own) = measured.containers.iter().find(|one| object["Id"] == one.id.as_str()) {
             let image = measured.images.iter().find(|one| object["Image"] == one.id.as_str()).map_or(0, |one| one.size_bytes);
             object["SizeRw"] = own.size_bytes.into();

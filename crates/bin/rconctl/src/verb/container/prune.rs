@@ -3,13 +3,13 @@
 use clap::Args as ClapArgs;
 use rcon_compat::container::Filter;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::{ByteSize, text::escape_controls_multiline};
 
 use crate::{
     clock,
     confirm::confirm,
     connect::Agent,
-    listing,
     output::line,
     report::{ExitCode, Outcome, Report},
 };
@@ -40,7 +40,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 /// Removes all containers that do not run and pass the filter, but none of their volumes, and names them; returns what that gave, bytes,
 /// and a failure where one could not go.
 pub async fn remove_ended(filters: Vec<String>, agent: &Agent) -> Result<(u64, ExitCode), Report> {
-    let pruned = listing::prune_containers(agent, v1::PruneContainersRequest { filters }).await?;
+    let pruned = collect(agent.containers().prune(v1::PruneContainersRequest { filters })).await?;
     for error in &pruned.errors {
         eprintln!("error: {}", escape_controls_multiline(error));
     }

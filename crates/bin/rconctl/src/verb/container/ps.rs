@@ -5,6 +5,7 @@ use std::{cmp::Reverse, collections::HashMap};
 use clap::Args as ClapArgs;
 use rcon_compat::container;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::ByteSize;
 use serde_json::Value;
 
@@ -78,7 +79,7 @@ async fn rows(args: &Args, request: v1::StreamContainersRequest, agent: &Agent) 
     // Measured only where it is shown: that reads all of their files' sizes.
     let shows_size = args.size || args.format.format.as_ref().is_some_and(|format| format.contains(".Size"));
     if shows_size {
-        let measured = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: true }).await?;
+        let measured = collect(agent.disk_usage().stream_measure(v1::MeasureRequest { without_volumes: true })).await?;
         let sizes: HashMap<&String, u64> = measured.containers.iter().map(|one| (&one.id, one.size_bytes)).collect();
         for (row, container) in rows.iter_mut().zip(&containers) {
             let size = sizes.get(&container.id).copied().unwrap_or(0);

@@ -9,12 +9,12 @@ use std::{
 use clap::Args as ClapArgs;
 use rcon_compat::text::shorten;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use crate::{
     connect::Agent,
-    listing,
     output::{Column, ListFormat, over_the_last, print, rows_text},
     remote::{split, with_whereabouts},
     report::{Outcome, Report},
@@ -84,8 +84,8 @@ async fn sample(
 ) -> Result<Vec<v1::ContainerStats>, Report> {
     let of_node = async |(node, containers): (&Option<&str>, &Vec<String>)| {
         let request = v1::StatsRequest { containers: containers.clone(), all, skip_missing };
-        let Some(node) = node else { return Ok(listing::stats(agent, request).await?.containers) };
-        let mut usage = listing::stats(&agent.on(node)?, request).await?.containers;
+        let Some(node) = node else { return Ok(collect(agent.containers().stream_stats(request)).await?.containers) };
+        let mut usage = collect(agent.on(node)?.containers().stream_stats(request)).await?.containers;
         usage.iter_mut().for_each(|usage| usage.name = format!("{node}/{}", usage.name));
         Ok::<_, Report>(usage)
     };

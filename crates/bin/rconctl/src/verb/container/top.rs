@@ -2,8 +2,9 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 
-use crate::{connect::Agent, listing, output, report::Outcome};
+use crate::{connect::Agent, output, report::Outcome};
 
 /// Example: rconctl top web -o pid,comm
 #[derive(Debug, ClapArgs)]
@@ -18,7 +19,7 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let asked = v1::ProcessesRequest { container: args.container, options: args.options };
-    let found = listing::processes(agent, asked).await?;
+    let found = collect(agent.containers().stream_processes(asked)).await?;
     let rows: Vec<Vec<String>> = found.processes.into_iter().map(|process| process.cells).collect();
     output::plain_table(found.titles, rows)
 }

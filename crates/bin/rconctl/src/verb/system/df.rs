@@ -3,13 +3,13 @@
 use clap::Args as ClapArgs;
 use rcon_compat::{labels::labels_text, template::Template, text::shorten};
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use crate::{
     clock::age_text,
     connect::Agent,
-    listing,
     output::{Column, ListFormat, each_through, line, list, print},
     report::Outcome,
 };
@@ -27,8 +27,8 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let usage = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: false }).await?;
-    let cache = listing::build_cache(agent).await?;
+    let usage = collect(agent.disk_usage().stream_measure(v1::MeasureRequest { without_volumes: false })).await?;
+    let cache = collect(agent.builds().list_cache(v1::ListBuildCacheRequest {})).await?.records;
     if args.verbose {
         let mut details = details(&usage);
         details["BuildCache"] = cache.iter().map(cache_details).collect();

@@ -61,7 +61,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         let request = v1::PruneVolumesRequest { all: false, filters: args.filter.clone() };
         let pruned = match &mut node {
             Some(node) => collect(node.volumes(request)).await?,
-            None => listing::prune_volumes(agent, request).await?,
+            None => collect(agent.volumes().stream_prune(request)).await?,
         };
         crate::output::warnings(&pruned.warnings);
         tell("Volumes", &pruned.removed)?;
@@ -77,7 +77,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     tell("Images", &untagged.chain(pruned.deleted.iter().map(|id| format!("deleted: {id}"))).collect::<Vec<_>>())?;
     reclaimed += pruned.reclaimed_bytes;
     if let Some(request) = cache {
-        let pruned = listing::prune_build_cache(agent, request).await?;
+        let pruned = collect(agent.builds().prune_cache(request)).await?;
         if pruned.is_in_use {
             crate::output::warnings(&["kept the build cache: a build is running on this node".to_owned()]);
         }

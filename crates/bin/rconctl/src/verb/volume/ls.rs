@@ -2,10 +2,10 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 
 use crate::{
     connect::Agent,
-    listing,
     output::{Column, ListFormat, list, warnings},
     report::Outcome,
 };
@@ -25,10 +25,12 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let listed = listing::volumes(
-        agent,
-        v1::ListVolumesRequest { filters: args.filter, cluster: args.cluster, sizes: args.cluster, contents: false },
-    )
+    let listed = collect(agent.volumes().stream_list(v1::ListVolumesRequest {
+        filters: args.filter,
+        cluster: args.cluster,
+        sizes: args.cluster,
+        contents: false,
+    }))
     .await?;
     warnings(&listed.warnings);
     warnings(&super::standby::problems(&listed.volumes));

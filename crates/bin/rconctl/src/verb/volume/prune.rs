@@ -2,12 +2,12 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
+use rcon_rpc::batches::collect;
 use rcon_types::ByteSize;
 
 use crate::{
     confirm::confirm,
     connect::Agent,
-    listing,
     output::{line, warnings},
     report::Outcome,
 };
@@ -34,7 +34,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if !args.force && !confirm(&format!("This will remove {which} not used by at least one container."))? {
         return Ok(crate::report::ExitCode::SUCCESS);
     }
-    let pruned = listing::prune_volumes(agent, v1::PruneVolumesRequest { all: args.all, filters: args.filter }).await?;
+    let pruned = collect(agent.volumes().stream_prune(v1::PruneVolumesRequest { all: args.all, filters: args.filter })).await?;
     warnings(&pruned.warnings);
     if !pruned.removed.is_empty() {
         line("Deleted Volumes:")?;
