@@ -6,12 +6,13 @@ use std::{
     os::fd::{AsFd, BorrowedFd, OwnedFd},
 };
 
+use rcon_image::{is_opaque, names};
 use rustix::{
-    fs::{AtFlags, FileType, Mode, OFlags, Stat, fgetxattr, openat, statat},
+    fs::{AtFlags, FileType, Mode, OFlags, Stat, openat, statat},
     io::Errno,
 };
 
-use crate::{limits::TREE_DEPTH, volume::copy::names};
+use crate::limits::TREE_DEPTH;
 
 /// A difference.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,12 +130,6 @@ fn present(image: BorrowedFd<'_>, name: &CString) -> Option<Stat> {
     let stat = statat(image, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
     let is_whiteout = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice && stat.st_rdev == 0;
     (!is_whiteout).then_some(stat)
-}
-
-/// Whether a directory hides its namesakes below (Documentation/filesystems/overlayfs.rst).
-fn is_opaque(directory: BorrowedFd<'_>) -> bool {
-    let mut value = [0; 1];
-    fgetxattr(directory, "trusted.overlay.opaque", &mut value[..]).is_ok_and(|length| length == 1 && value == *b"y")
 }
 
 #[cfg(test)]

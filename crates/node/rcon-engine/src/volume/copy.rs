@@ -15,12 +15,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rcon_image::{Omissions, copy_special_attributes};
+use rcon_image::{Omissions, copy_special_attributes, names};
 use rustix::{
     fs::{
-        AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chownat, fchmod, fchown, fgetxattr,
-        flistxattr, fsetxattr, fstat, ftruncate, futimens, ioctl_ficlone, linkat, mkdirat, mknodat, openat, readlinkat, statat, symlinkat,
-        utimensat,
+        AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chownat, fchmod, fchown, fgetxattr, flistxattr,
+        fsetxattr, fstat, ftruncate, futimens, ioctl_ficlone, linkat, mkdirat, mknodat, openat, readlinkat, statat, symlinkat, utimensat,
     },
     io::Errno,
 };
@@ -127,18 +126,6 @@ impl Copier<'_> {
             }
         }
     }
-}
-
-/// The names in a directory; read at once, so that its descriptor is free again.
-pub(crate) fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
-    let mut names = Vec::new();
-    for entry in Dir::read_from(directory)? {
-        let entry = entry?;
-        if !matches!(entry.file_name().to_bytes(), b"." | b"..") {
-            names.push(entry.file_name().to_owned());
-        }
-    }
-    Ok(names)
 }
 
 /// The data without its holes, or the extents themselves.

@@ -8,12 +8,13 @@ use std::{
 };
 
 use rcon_disk::mounts::{self, Mount};
+use rcon_image::names;
 use rustix::{
     fs::{CWD, Mode, openat},
     mount::{OpenTreeFlags, open_tree},
 };
 
-use super::copy::{DIRECTORY, names};
+use super::copy::DIRECTORY;
 
 /// The types of file systems that several hosts mount at once.
 const SHARED: &str = "nfs nfs4 cifs smb3 ceph gfs2 ocfs2 lustre gpfs beegfs virtiofs 9p fuse.ceph-fuse fuse.gcsfuse fuse.glusterfs \

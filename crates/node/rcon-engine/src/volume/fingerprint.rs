@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
+use rcon_image::names;
 use rcon_types::VolumeName;
 use rustix::{
     fs::{AtFlags, FileType, Mode, OFlags, Stat, fstat, openat, stat, statat},
@@ -24,7 +25,7 @@ use rustix::{
 };
 
 use super::{
-    copy::{DIRECTORY, names},
+    copy::DIRECTORY,
     open_writers::has_writer,
     references::{Reference, References},
 };

@@ -11,12 +11,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rcon_image::{is_opaque, names};
 use rustix::{
-    fs::{AtFlags, FileType, Mode, Stat, XattrFlags, fgetxattr, fsetxattr, fstat, mkdirat, mknodat, openat, statat, unlinkat},
+    fs::{AtFlags, FileType, Mode, Stat, XattrFlags, fsetxattr, fstat, mkdirat, mknodat, openat, statat, unlinkat},
     io::Errno,
 };
 
-use super::copy::{Copier, DIRECTORY, copy_attributes, copy_content, names};
+use super::copy::{Copier, DIRECTORY, copy_attributes, copy_content};
 use crate::{error::EngineError, limits::TREE_DEPTH};
 
 /// How overlayfs marks a directory that hides its namesakes below (Documentation/filesystems/overlayfs.rst).
@@ -120,11 +121,6 @@ fn lay(copier: &mut Copier<'_>, base: &Path, layer: BorrowedFd<'_>, to: Borrowed
         copier.path.pop();
     }
     copy_attributes(layer, to, &fstat(layer)?)
-}
-
-fn is_opaque(directory: BorrowedFd<'_>) -> bool {
-    let mut value = [0; 1];
-    fgetxattr(directory, OPAQUE, &mut value[..]).is_ok_and(|length| length == 1 && value == *b"y")
 }
 
 /// A directory of a container, and its image's in the same place, if there is one.

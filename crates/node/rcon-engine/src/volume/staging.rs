@@ -14,9 +14,10 @@ use std::{
     path::Path,
 };
 
+use rcon_image::names;
 use rustix::fs::{AtFlags, FileType, Mode, fstat, mkdirat, openat, renameat, statat, syncfs};
 
-use super::copy::{DIRECTORY, copy_attributes, names};
+use super::copy::{DIRECTORY, copy_attributes};
 use crate::{error::EngineError, remove_tree::remove_tree};
 
 /// The subdirectory. A crash leaves it behind, and it does not count as data.

@@ -203,7 +203,10 @@ impl<W: Write> Packer<W> {
         if depth > DEPTH {
             return Err(unreadable(path)(Errno::NAMETOOLONG));
         }
-        for name in names(directory).map_err(unreadable(path))? {
+        let mut names = names(directory).map_err(unreadable(path))?;
+        // The same tree is the same stream.
+        names.sort();
+        for name in names {
             let separator: &[u8] = if path.is_empty() || path.ends_with(b"/") { b"" } else { b"/" };
             let child = [path, separator, name.as_bytes()].concat();
             if !self.skipped.contains(&child) {
@@ -369,8 +372,11 @@ enum CopyError {
     Write(io::Error),
 }
 
-/// The names in a directory, in order: the same tree is the same stream.
-pub(crate) fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
+/// The names in a directory, unsorted. They are read at once, so that its descriptor is free again.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;
@@ -378,12 +384,12 @@ pub(crate) fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
             names.push(entry.file_name().to_owned());
         }
     }
-    names.sort();
     Ok(names)
 }
 
-/// A directory that hides its namesakes below (Documentation/filesystems/overlayfs.rst).
-pub(crate) fn is_opaque(directory: BorrowedFd<'_>) -> bool {
+/// Whether a directory hides its namesakes below (Documentation/filesystems/overlayfs.rst).
+#[must_use]
+pub fn is_opaque(directory: BorrowedFd<'_>) -> bool {
     let mut value = [0; 1];
     fgetxattr(directory, "trusted.overlay.opaque", &mut value[..]).is_ok_and(|length| length == 1 && value == *b"y")
 }
