@@ -18,14 +18,7 @@ const MAX_NAME: usize = 253;
 /// # Errors
 /// The rule, for people.
 pub fn check_name(name: &str) -> Result<(), String> {
-    let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
-    let has_ends = name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric);
-    if has_ends && name.len() <= MAX_NAME && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
-        return Ok(());
-    }
-    Err(format!(
-        "the name of a certificate has at most {MAX_NAME} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
-    ))
+    crate::secrets::check_safe_name("certificate", name, MAX_NAME)
 }
 
 impl v1::Template {

@@ -27,14 +27,18 @@ pub type SecretId = Id<SecretIdKind>;
 /// # Errors
 /// The rule, for people.
 pub fn check_name(kind: SecretKind, name: &str) -> Result<(), String> {
+    check_safe_name(kind.noun(), name, MAX_NAME)
+}
+
+/// The rule of [`check_name`], for any kind of object.
+pub(crate) fn check_safe_name(noun: &str, name: &str, max_bytes: usize) -> Result<(), String> {
     let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
     let has_ends = name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric);
-    if has_ends && name.len() <= MAX_NAME && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
+    if has_ends && name.len() <= max_bytes && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
         return Ok(());
     }
-    let noun = kind.noun();
     Err(format!(
-        "the name of a {noun} has at most {MAX_NAME} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
+        "the name of a {noun} has at most {max_bytes} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
     ))
 }
 

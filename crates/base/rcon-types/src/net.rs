@@ -194,6 +194,15 @@ impl<'de> Deserialize<'de> for MacAddr {
     }
 }
 
+/// The address after this one, or `None` after the last of its family.
+#[must_use]
+pub fn following(address: IpAddr) -> Option<IpAddr> {
+    match address {
+        IpAddr::V4(v4) => u32::from(v4).checked_add(1).map(|next| Ipv4Addr::from(next).into()),
+        IpAddr::V6(v6) => u128::from(v6).checked_add(1).map(|next| Ipv6Addr::from(next).into()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

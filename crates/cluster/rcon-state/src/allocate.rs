@@ -1,9 +1,9 @@
 //! What to give out next: pure functions of what is in use.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
-use rcon_types::Vni;
+use rcon_types::{Vni, net::following};
 
 /// The first VNI from `next` on that is not in use, starting over at [`Vni::FIRST`] after the last one.
 pub(crate) fn vni(next: Vni, in_use: impl Fn(Vni) -> bool) -> Option<Vni> {
@@ -72,14 +72,6 @@ impl AddressSpace {
 
     fn after(&self, address: IpAddr) -> IpAddr {
         following(address).filter(|a| self.range.contains(a)).unwrap_or(self.range.network())
-    }
-}
-
-/// The address after this one, or `None` after the last of its family.
-fn following(address: IpAddr) -> Option<IpAddr> {
-    match address {
-        IpAddr::V4(a) => u32::from(a).checked_add(1).map(|n| Ipv4Addr::from(n).into()),
-        IpAddr::V6(a) => u128::from(a).checked_add(1).map(|n| Ipv6Addr::from(n).into()),
     }
 }
 

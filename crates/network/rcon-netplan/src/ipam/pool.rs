@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::IpAddr,
 };
 
 use ipnet::IpNet;
+use rcon_types::net::following;
 use serde::{Deserialize, Serialize};
 
 use super::error::{BY_CONTAINER, BY_GATEWAY, IpamError};
@@ -100,14 +101,6 @@ pub fn lease(pools: &[Pool], ipv6: bool, asked: Option<IpAddr>, in_use: &BTreeSe
         return Ok(None);
     }
     of_family.find_map(|pool| pool.first_free(in_use)).map(Some).ok_or(IpamError::Exhausted)
-}
-
-/// The address after this one; none after the last of its family.
-fn following(address: IpAddr) -> Option<IpAddr> {
-    match address {
-        IpAddr::V4(v4) => u32::from(v4).checked_add(1).map(|next| Ipv4Addr::from(next).into()),
-        IpAddr::V6(v6) => u128::from(v6).checked_add(1).map(|next| Ipv6Addr::from(next).into()),
-    }
 }
 
 #[cfg(test)]
