@@ -1,5 +1,5 @@
 //! Chooses the devices for requests. The engine does so at each start, and the replicated state when it assigns a task: a change of the
-//! choice needs a feature level.
+//! choice needs a new format.
 
 use std::collections::BTreeSet;
 

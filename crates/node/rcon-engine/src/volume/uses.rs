@@ -20,7 +20,7 @@ pub struct VolumeUse {
     pub slot: u64,
     /// When the cluster gave it this volume.
     pub claimed_ms: u64,
-    /// The epoch and the log index of that claim, from feature level 7 on.
+    /// The epoch and the log index of that claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generation: Option<(u64, u64)>,
 }
