@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::dockerignore::{IgnoreRules, Verdict};
+use rcon_rules::dockerignore::{IgnoreRules, Verdict};
 
 fuzz_target!(|input: (&str, &str)| {
     let (text, path) = input;

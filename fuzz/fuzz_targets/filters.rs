@@ -2,8 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::{container, event, image, network, node, prune, service};
+use rcon_compat::{container, event, image, network, prune};
 use rcon_proto::v1;
+use rcon_rules::{node, service};
 use rcon_types::filter;
 
 fuzz_target!(|input: (&str, &str, u64)| {

@@ -2,11 +2,11 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::{
+use rcon_oci::log::{LogStream, RecordEncoder, record_sequence};
+use rcon_rules::{
     container::options::{check_log_settings, log_settings},
     log_driver::{FORWARDING_DRIVERS, Origin},
 };
-use rcon_oci::log::{LogStream, RecordEncoder, record_sequence};
 
 fuzz_target!(|text: &str| {
     for driver in FORWARDING_DRIVERS {

@@ -3,11 +3,12 @@
 
 use libfuzzer_sys::fuzz_target;
 use rcon_compat::{
-    container::{command_line, names, options},
+    container::command_line,
     secret::reference,
     service::{mounts, ports},
 };
 use rcon_proto::v1::SecretKind;
+use rcon_rules::container::{names, options};
 
 fuzz_target!(|text: &str| {
     if let Ok(parsed) = ports::parse(text) {

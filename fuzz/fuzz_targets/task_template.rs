@@ -2,11 +2,11 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::{
+use rcon_proto::v1;
+use rcon_rules::{
     secret::template::Sources,
     task_template::{self, TaskContext},
 };
-use rcon_proto::v1;
 
 fuzz_target!(|text: &str| {
     let container = v1::CreateContainerRequest { env: vec![format!("NAME={text}")], ..Default::default() };

@@ -2,8 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::{container, template::Template};
+use rcon_compat::container;
 use rcon_proto::v1;
+use rcon_rules::template::Template;
 use rcon_types::text::{decode, decode_lossy, escape_controls};
 
 fuzz_target!(|bytes: &[u8]| {

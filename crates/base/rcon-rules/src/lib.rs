@@ -1,7 +1,7 @@
 //! Docker's rules that managers, nodes and clients all apply: Go templates, filters, log options, `.dockerignore` and times.
 //!
-//! Everything here is pure. Docker's documents and table rows are in `rcon-compat`, which re-exports these modules; a change of a
-//! document therefore recompiles neither the manager nor the planner.
+//! Everything here is pure. Docker's documents and table rows are in `rcon-compat`, so that a change of a document
+//! recompiles neither the manager nor the planner.
 
 pub mod container;
 pub mod dockerignore;

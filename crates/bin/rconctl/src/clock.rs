@@ -1,7 +1,7 @@
 //! The clock and the time zone of the user, which `rcon-compat` does not read itself.
 
 pub use rcon_clock::now_ms;
-use rcon_compat::{text, when};
+use rcon_rules::{text, when};
 use time::UtcOffset;
 
 use crate::report::Report;

@@ -84,7 +84,7 @@ fn wrong_socket(path: &Path, exists: bool) -> Option<Failure> {
     let wrong = |why: &str, hint: String| Some(Failure::new(FailureKind::InvalidArgument, format!("`{text}` {why}")).hint(hint));
     if DOCKER_SOCKETS.iter().any(|name| path.ends_with(name)) {
         let socket = daemon_socket_beside(path).display().to_string();
-        let hint = format!("that socket is for `docker` and its libraries; use `-H {}`", rcon_compat::text::shell_word(&socket));
+        let hint = format!("that socket is for `docker` and its libraries; use `-H {}`", rcon_rules::text::shell_word(&socket));
         return wrong("is a socket of the Docker Engine API, which rconctl does not use", hint);
     }
     if exists || text.contains('/') || text.ends_with(".sock") {

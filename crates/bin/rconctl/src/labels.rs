@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::text::{printable, shell_word};
+use rcon_rules::text::{printable, shell_word};
 
 use crate::report::{Report, invalid};
 

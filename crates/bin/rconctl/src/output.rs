@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::Args;
-use rcon_compat::{
+use rcon_rules::{
     schema,
     template::{Style, Template},
 };

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::{StreamExt, stream};
-use rcon_compat::text::id_text;
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::{Failure, FailureKind, id::NodeKind};
 use tokio::time::{Instant, timeout, timeout_at};
 

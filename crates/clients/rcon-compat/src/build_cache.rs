@@ -1,9 +1,8 @@
 //! The build cache in Docker's shapes.
 
 use rcon_proto::v1;
+use rcon_rules::text::time_text;
 use serde_json::{Value, json};
-
-use crate::text::time_text;
 
 /// An element of `BuildCache` in the answer of `GET /system/df`. Uses are not counted.
 #[must_use]

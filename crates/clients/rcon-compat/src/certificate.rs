@@ -1,9 +1,8 @@
 //! Certificates as rows of tables and as inspected documents. Docker has no such object, so only the style is Docker's.
 
 use rcon_proto::v1;
+use rcon_rules::text::time_text;
 use serde_json::{Value, json};
-
-use crate::text::time_text;
 
 /// A row of `certificate ls`.
 #[must_use]

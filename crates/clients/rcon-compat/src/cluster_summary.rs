@@ -1,9 +1,8 @@
 //! The state of a cluster in a few lines, for `info` on a manager.
 
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use serde_json::{Value, json};
-
-use crate::text::printable;
 
 /// The most nodes or services that the text names.
 const NAMED: usize = 10;

@@ -3,11 +3,10 @@
 pub mod api;
 
 use rcon_proto::v1;
+use rcon_rules::{filters::Filters, labels::has_label, text::map_json};
 use rcon_types::{Failure, text::escape_controls};
 use serde_json::{Value, json};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-
-use crate::{filters::Filters, labels::has_label, text::map_json};
 
 const KEYS: &[&str] = &[
     "type",
@@ -105,8 +104,9 @@ pub fn object(event: &v1::HostEvent) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use rcon_rules::template::Template;
+
     use super::*;
-    use crate::template::Template;
 
     #[test]
     fn events_are_filtered_by_what_they_are_of() {

@@ -5,16 +5,15 @@ pub mod api;
 use std::env::consts::{ARCH, OS};
 
 use rcon_proto::{convert, v1};
+use rcon_rules::{
+    schema,
+    text::{id_text, time_text},
+};
 use rcon_types::{
     ByteSize, Role,
     id::{ClusterKind, NodeKind},
 };
 use serde_json::{Value, json};
-
-use crate::{
-    schema,
-    text::{id_text, time_text},
-};
 
 /// The built-in drivers.
 const NETWORK_DRIVERS: [&str; 6] = ["bridge", "cni", "host", "macvlan", "null", "overlay"];
@@ -205,8 +204,9 @@ pub fn text(info: &v1::InfoResponse) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rcon_rules::template::Template;
+
     use super::*;
-    use crate::template::Template;
 
     #[test]
     fn a_host_is_described_as_docker_does_for_people_and_for_scripts() {

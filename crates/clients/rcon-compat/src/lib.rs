@@ -21,7 +21,6 @@ pub mod service;
 pub mod swarm;
 pub mod volume;
 
-pub use rcon_rules::{dockerignore, filters, labels, log_driver, schema, task_template, template, text, when};
 use rcon_types::{Failure, FailureKind};
 
 fn invalid(message: impl Into<String>) -> Failure {

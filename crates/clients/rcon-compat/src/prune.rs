@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::v1;
+use rcon_rules::{filters::Filters, labels::has_label};
 use rcon_types::{Failure, FailureKind};
 
-use crate::{container, filters::Filters, labels::has_label};
+use crate::container;
 
 /// The stopped containers that match the filters of `ps`.
 ///

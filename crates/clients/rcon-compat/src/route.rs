@@ -1,13 +1,12 @@
 //! Routes for people and scripts: the rows of `route ls`, their entries in `service inspect`, and the cluster's settings in `info`.
 
 use rcon_proto::v1;
-use rcon_types::{Failure, id::ServiceKind};
-use serde_json::{Value, json};
-
-use crate::{
+use rcon_rules::{
     filters::Filters,
     text::{id_text, printable, shorten, time_text},
 };
+use rcon_types::{Failure, id::ServiceKind};
+use serde_json::{Value, json};
 
 /// The length of `2026-01-31`.
 const DATE_CHARACTERS: usize = 10;

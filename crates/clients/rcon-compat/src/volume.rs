@@ -3,13 +3,12 @@
 pub mod api;
 
 use rcon_proto::v1;
-use rcon_types::ByteSize;
-use serde_json::{Value, json};
-
-use crate::{
+use rcon_rules::{
     labels::labels_text,
     text::{map_json, time_text},
 };
+use rcon_types::ByteSize;
+use serde_json::{Value, json};
 
 /// The row of a volume in `volume ls`.
 pub fn row(volume: &v1::VolumeView) -> Value {

@@ -16,11 +16,9 @@ use axum::{
 use futures::{StreamExt, stream};
 use rcon_agent::operations::{BuildFailure, Images, Source};
 use rcon_clock::now_ms;
-use rcon_compat::{
-    filters::Filters,
-    image::api::{AuthConfig, PullProgress},
-};
+use rcon_compat::image::api::{AuthConfig, PullProgress};
 use rcon_proto::v1::{self, build_update::Update};
+use rcon_rules::filters::Filters;
 use rcon_types::go_json;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};

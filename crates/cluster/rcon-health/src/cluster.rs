@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::text::id_text;
 use rcon_planner::outdated::Version;
 use rcon_proto::{convert, v1};
+use rcon_rules::text::id_text;
 use rcon_types::{Failure, id::NodeKind};
 use serde::Serialize;
 

@@ -1,7 +1,7 @@
 //! Overlay networks and their endpoints.
 
-use rcon_compat::text::{id_text, ip_text, prefix_text};
 use rcon_proto::{services::STACK_LABEL, v1};
+use rcon_rules::text::{id_text, ip_text, prefix_text};
 use rcon_types::id::{NetworkKind, NodeKind};
 use serde::Serialize;
 

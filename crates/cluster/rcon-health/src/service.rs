@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::{
-    service::{logs::has_started, ports, words},
-    text::id_text,
-};
+use rcon_compat::service::{logs::has_started, ports};
 use rcon_proto::v1;
+use rcon_rules::{service::words, text::id_text};
 use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 //! What a service's page shows of its specification: the container's settings, the schedule, and what its constraints allow.
 
-use rcon_compat::{service::words, text::id_text};
 use rcon_planner::satisfies_constraint;
 use rcon_proto::v1;
+use rcon_rules::{service::words, text::id_text};
 use rcon_types::id::NodeKind;
 use serde::Serialize;
 

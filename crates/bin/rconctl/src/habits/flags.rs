@@ -1,7 +1,7 @@
 //! Flags of a neighbouring command. Which verb has which flag is read from the grammar; the tables hold only what differs in name.
 
 use clap::{Arg, Command};
-use rcon_compat::text::shell_word;
+use rcon_rules::text::shell_word;
 
 use super::Typed;
 

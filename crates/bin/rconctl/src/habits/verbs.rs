@@ -1,7 +1,7 @@
 //! Verbs of a neighbouring command.
 
 use clap::Command;
-use rcon_compat::text::shell_word;
+use rcon_rules::text::shell_word;
 
 use super::Typed;
 

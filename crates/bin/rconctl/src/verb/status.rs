@@ -1,9 +1,9 @@
 //! `rconctl status`
 
-use rcon_compat::text::printable;
 use rcon_dashboard::Health;
 use rcon_health::problems::{Problem, Severity};
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use rcon_types::list::abridged;
 use serde_json::{Value, json};
 

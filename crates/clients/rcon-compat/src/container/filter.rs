@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use rcon_proto::v1;
+use rcon_rules::{filters::Filters, text::id_text};
 use rcon_types::{
     ContainerPort, Failure, Protocol,
     filter::{Pattern, matches_any},
@@ -15,7 +16,7 @@ use super::{
     ports,
     view::{is_up, state_text},
 };
-use crate::{filters::Filters, invalid, text::id_text};
+use crate::invalid;
 
 /// What a container must be like. Values of one key are alternatives, but for labels; keys must all fit.
 #[derive(Debug)]

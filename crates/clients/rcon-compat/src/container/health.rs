@@ -1,9 +1,8 @@
 //! A container's health check and its results.
 
 use rcon_proto::v1;
+use rcon_rules::text::time_text;
 use serde_json::{Value, json};
-
-use crate::text::time_text;
 
 /// `starting`, `healthy`, `unhealthy`, or `none` for a container that is not probed.
 pub fn health_text(container: &v1::ContainerView) -> &str {

@@ -1,9 +1,8 @@
 //! The parts of `HostConfig` in a container's inspect document.
 
 use rcon_proto::v1::{self, block_io_limit::Kind as BlockIo, restart_policy::Kind};
+use rcon_rules::text::{ip_text, map_json};
 use serde_json::{Value, json};
-
-use crate::text::{ip_text, map_json};
 
 /// A policy as `inspect` has it.
 pub fn restart_policy_object(policy: Option<v1::RestartPolicy>) -> Value {
@@ -147,7 +146,7 @@ mod tests {
     fn log_options_read_back_as_they_were_given() {
         let options = "syslog-facility=local3 syslog-format=rfc5424 cache-max-size=1m mode=non-blocking tag={{.Name}} labels=a,b";
         let given: std::collections::BTreeMap<_, _> = options.split(' ').filter_map(|option| option.split_once('=')).collect();
-        let settings = crate::container::options::log_settings("syslog", given.clone()).unwrap();
+        let settings = rcon_rules::container::options::log_settings("syslog", given.clone()).unwrap();
         assert_eq!(log_config(&settings), json!({"Type": "syslog", "Config": given}));
     }
 }

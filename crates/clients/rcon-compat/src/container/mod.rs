@@ -13,5 +13,4 @@ mod view;
 
 pub use filter::{Filter, Selection};
 pub(crate) use health::check_object;
-pub use rcon_rules::container::{names, options};
 pub use view::{is_up, object, row, state_text};

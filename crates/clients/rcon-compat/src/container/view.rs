@@ -1,6 +1,10 @@
 //! A container as it is printed.
 
 use rcon_proto::v1;
+use rcon_rules::{
+    labels::labels_text,
+    text::{age_text, id_text, ip_text, mac_text, map_json, quoted, shorten, time_text},
+};
 use rcon_types::id::{EndpointKind, NetworkKind};
 use serde_json::{Value, json};
 
@@ -8,10 +12,6 @@ use super::{
     declared,
     health::{self, health_text},
     host_config, ports,
-};
-use crate::{
-    labels::labels_text,
-    text::{age_text, id_text, ip_text, mac_text, map_json, quoted, shorten, time_text},
 };
 
 /// The word for a state, as Docker has it.
@@ -258,8 +258,9 @@ fn endpoint_object(endpoint: &v1::EndpointView, aliases: &[String]) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use rcon_rules::template::Template;
+
     use super::*;
-    use crate::template::Template;
 
     #[test]
     fn inspect_answers_the_templates_that_scripts_have() {

@@ -9,13 +9,12 @@ use std::{collections::BTreeMap, fmt, net::IpAddr};
 
 pub use rcon_proto::v1::denial::List;
 use rcon_proto::{convert, v1};
+use rcon_rules::text::{age_text, time_text};
 use rcon_types::{
     Protocol,
     policy::{Client, Mode, Policy},
 };
 use serde_json::{Value, json};
-
-use crate::text::{age_text, time_text};
 
 /// A shorter beginning of a container's id would match by chance.
 const SHORTEST_ID: usize = 4;

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rcon_rules::text::{printable, quoted, shell_word};
 use rcon_types::policy::{ENTRIES_MAX, Policy, Source, SourceRule};
 
 use super::{
     Flow, List, Party, list_name,
     suggest::{Entry, SEPARATE_ADDRESSES, SEPARATE_PORTS, Widening, entries},
 };
-use crate::text::{printable, quoted, shell_word};
 
 /// The most entries that one run suggests for a list.
 pub const SUGGESTED_MAX: usize = 64;

@@ -1,12 +1,13 @@
 //! `--filter` of the verbs for images.
 
 use rcon_proto::v1;
+use rcon_rules::filters::Filters;
 use rcon_types::{
     Failure,
     filter::{Pattern, matches_any},
 };
 
-use crate::{filters::Filters, invalid};
+use crate::invalid;
 
 /// Which rows `image ls` shows.
 #[derive(Debug)]

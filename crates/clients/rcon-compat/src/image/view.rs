@@ -1,11 +1,11 @@
 //! An image as it is printed.
 
 use rcon_proto::v1;
+use rcon_rules::text::{age_text, shorten, time_text};
 use rcon_types::{ByteSize, Failure, FailureKind};
 use serde_json::{Value, json};
 
 use super::filter::Shown;
-use crate::text::{age_text, shorten, time_text};
 
 /// The rows of an image in `image ls`: one for each name that is shown, or one if it has no name.
 pub fn rows(image: &v1::ImageView, shown: &Shown, no_trunc: bool, now_ms: u64) -> Vec<Value> {

@@ -1,12 +1,11 @@
 //! `--filter` of `network ls`.
 
 use rcon_proto::v1;
+use rcon_rules::filters::Filters;
 use rcon_types::{
     Failure,
     filter::{Pattern, matches_any},
 };
-
-use crate::filters::Filters;
 
 /// What a network must be like. Values of one key are alternatives, but for labels; keys must all fit.
 #[derive(Debug)]

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
-use rcon_types::id::{EndpointKind, NetworkKind, NodeKind};
-use serde_json::{Value, json};
-
-use crate::{
+use rcon_rules::{
     labels::labels_text,
     text::{id_text, ip_text, mac_text, map_json, prefix_text, shorten, time_text},
 };
+use rcon_types::id::{EndpointKind, NetworkKind, NodeKind};
+use serde_json::{Value, json};
 
 /// The inspect document: what the cluster knows of a network, and under `Host` what this host has of it.
 pub fn object(details: &v1::NetworkDetails) -> Value {

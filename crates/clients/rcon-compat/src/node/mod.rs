@@ -2,6 +2,5 @@
 
 mod view;
 
-pub use rcon_rules::node::Filter;
 pub(crate) use view::capitalised;
 pub use view::{object, pretty, row};

@@ -1,13 +1,11 @@
 //! A node as it is printed.
 
 use rcon_proto::{convert, v1};
+use rcon_rules::text::{id_text, ip_text, map_json, printable, shorten, time_text};
 use rcon_types::{ByteSize, id::NodeKind};
 use serde_json::{Value, json};
 
-use crate::{
-    service,
-    text::{id_text, ip_text, map_json, printable, shorten, time_text},
-};
+use crate::service;
 
 fn rank_text(rank: i32) -> &'static str {
     match v1::ManagerRank::try_from(rank) {

@@ -3,5 +3,4 @@
 pub mod reference;
 mod view;
 
-pub use rcon_rules::secret::{SecretFilter, template};
 pub use view::{object, pretty, row};

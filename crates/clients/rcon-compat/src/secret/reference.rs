@@ -4,10 +4,11 @@ use rcon_proto::{
     secrets::{DEFAULT_MODE, SecretIdKind},
     v1::{self, SecretKind},
 };
+use rcon_rules::text::id_text;
 use rcon_types::Failure;
 use serde_json::{Value, json};
 
-use crate::{invalid, text::id_text};
+use crate::invalid;
 
 /// Parses `NAME`, or `source=NAME[,target=PATH][,uid=N][,gid=N][,mode=0400]`.
 ///

@@ -5,13 +5,12 @@ use rcon_proto::{
     secrets::SecretIdKind,
     v1::{self, SecretKind},
 };
-use rcon_types::text::{escape_controls, escape_controls_multiline};
-use serde_json::{Value, json};
-
-use crate::{
+use rcon_rules::{
     labels::labels_text,
     text::{age_text, id_text, time_text},
 };
+use rcon_types::text::{escape_controls, escape_controls_multiline};
+use serde_json::{Value, json};
 
 /// The document of `inspect`.
 #[must_use]

@@ -1,14 +1,12 @@
 //! Docker's `ContainerSpec`. `Privileged`, `SecurityOpt`, `ShmSize` and `Devices` are additions, named as in a container's `HostConfig`.
 
 use rcon_proto::v1::{self, mount::Source};
+use rcon_rules::{container::names::split_host, text::ip_text};
 use rcon_types::duration::DEFAULT_STOP_TIMEOUT_S;
 use serde_json::{Value, json};
 
 use super::spec::nanos;
-use crate::{
-    container::{check_object, host_config::security_options, names::split_host},
-    text::ip_text,
-};
+use crate::container::{check_object, host_config::security_options};
 
 pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]) -> Value {
     let security = container.security.clone().unwrap_or_default();

@@ -1,11 +1,14 @@
 //! The inspect documents of services and tasks, with Docker's field names.
 
 use rcon_proto::{convert, v1};
+use rcon_rules::{
+    service::words,
+    text::{id_text, time_text},
+};
 use rcon_types::id::{NetworkKind, NodeKind, ServiceKind, TaskKind};
 use serde_json::{Value, json};
 
-use super::{spec, words};
-use crate::text::{id_text, time_text};
+use super::spec;
 
 /// The document of a service. `networks` provide the prefix lengths of its VIPs.
 #[must_use]

@@ -6,10 +6,10 @@ use std::{
 };
 
 use rcon_proto::{Bytes, v1};
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::logs::{LogCursor, has_started};
-use crate::text::printable;
 
 /// How long a node may take to begin its answer.
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(20);

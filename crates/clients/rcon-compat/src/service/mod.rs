@@ -15,7 +15,6 @@ mod tests;
 pub(crate) use document::cidr;
 pub use document::{service_object, task_object};
 pub use pretty::pretty;
-pub use rcon_rules::service::{ServiceFilter, TaskFilter, words};
 pub use rows::{service_row, task_row};
 pub use spec::service_spec;
 pub(crate) use spec::{named_resource, resources};

@@ -1,9 +1,10 @@
 //! Published ports of services: the syntax of `--publish`, and the column of `service ls` and `service ps`.
 
 use rcon_proto::{convert, v1};
+use rcon_rules::text::ip_text;
 use rcon_types::{Failure, Publication};
 
-use crate::{invalid, text::ip_text};
+use crate::invalid;
 
 /// Parses `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]` or `published=…,target=…,protocol=…,mode=…`. Each port may be a range.
 ///

@@ -1,14 +1,15 @@
 //! `service inspect --pretty`, in Docker's layout.
 
 use rcon_proto::{services::DEFAULT_UPDATE_DEADLINE_MS, v1};
+use rcon_rules::{
+    service::words,
+    text::{age_text, printable},
+};
 use rcon_types::{ByteSize, duration::duration_text, policy::format_list};
 use serde_json::Value;
 
-use super::{service_object, spec::nanos, words};
-use crate::{
-    node::capitalised,
-    text::{age_text, printable},
-};
+use super::{service_object, spec::nanos};
+use crate::node::capitalised;
 
 /// A service for people to read.
 #[must_use]

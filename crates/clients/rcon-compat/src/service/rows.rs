@@ -1,14 +1,15 @@
 //! The rows of `service ls` and `service ps`, with Docker's field names.
 
 use rcon_proto::v1;
+use rcon_rules::{
+    service::words,
+    text::{age_text, id_text, printable, shorten},
+};
 use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
 use serde_json::{Value, json};
 
-use super::{ports, words};
-use crate::{
-    node::capitalised,
-    text::{age_text, id_text, printable, shorten},
-};
+use super::ports;
+use crate::node::capitalised;
 
 /// The characters of a task's error that a table shows, as in Docker.
 const ERROR_WIDTH: usize = 30;

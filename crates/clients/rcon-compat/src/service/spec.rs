@@ -8,10 +8,11 @@ use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_RESTART_DELAY_MS, DEFAULT_UPDATE_DEADLINE_MS},
     v1,
 };
+use rcon_rules::{service::words, text::ip_text};
 use serde_json::{Value, json};
 
-use super::{container_spec, words};
-use crate::{container::host_config::log_config, secret::reference, text::ip_text};
+use super::container_spec;
+use crate::{container::host_config::log_config, secret::reference};
 
 /// The `Spec` of `service inspect`.
 #[must_use]

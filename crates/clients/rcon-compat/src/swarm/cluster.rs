@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcon_proto::{convert, services::DEFAULT_TASK_HISTORY, v1};
+use rcon_rules::text::{id_text, prefix_text, quoted, time_text};
 use rcon_types::{Failure, FailureKind, go_json, id::ClusterKind};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json};
@@ -10,10 +11,7 @@ use super::{
     node::availability,
     spec::{Driver, Strings},
 };
-use crate::{
-    invalid,
-    text::{id_text, prefix_text, quoted, time_text},
-};
+use crate::invalid;
 
 const SECOND_NS: u64 = 1_000_000_000;
 

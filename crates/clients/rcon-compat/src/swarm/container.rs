@@ -8,6 +8,7 @@ use rcon_proto::{
     secrets::SecretId,
     v1::{self, SecretKind, mount::Source},
 };
+use rcon_rules::{container::options::log_settings, text::quoted};
 use rcon_types::{Failure, go_json};
 
 use super::{
@@ -15,12 +16,8 @@ use super::{
     spec::{ContainerSpec, CredentialSpec, Driver, FileReference, Limits, Privileges, TaskSpec},
 };
 use crate::{
-    container::{
-        api::{HealthConfig, MountSpec},
-        options::log_settings,
-    },
+    container::api::{HealthConfig, MountSpec},
     invalid,
-    text::quoted,
 };
 
 /// A task with its container, entrypoint, secrets and configs.

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::{Bytes, v1};
+use rcon_rules::text::{id_text, ip_text, prefix_text, time_text};
 use rcon_types::id::NetworkKind;
 use serde_json::{Value, json};
 
 use super::{omit_empty, spec::ServiceSpec};
-use crate::{
-    service::{cidr, service_object, task_object},
-    text::{id_text, ip_text, prefix_text, time_text},
-};
+use crate::service::{cidr, service_object, task_object};
 
 /// A service, with `ServiceStatus`. `networks` provide the prefix lengths of its VIPs.
 #[must_use]

@@ -22,9 +22,10 @@ pub use secret::{SecretSpec, secret_document};
 pub use service::Converted;
 pub use spec::ServiceSpec;
 
+use rcon_rules::text::quoted;
 use rcon_types::Failure;
 
-use crate::{invalid, text::quoted};
+use crate::invalid;
 
 /// The value among `values` that Docker calls `word`. An empty word is the first one.
 fn choose<T: Copy>(field: &str, word: &str, values: &[T], name: fn(T) -> &'static str) -> Result<T, Failure> {

@@ -1,15 +1,13 @@
 //! Nodes as the API returns and updates them.
 
 use rcon_proto::v1::{self, Availability, Role};
+use rcon_rules::text::{id_text, time_text};
 use rcon_types::{Failure, id::NodeKind};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{choose, cluster::tls_info, omit_empty, spec::Strings};
-use crate::{
-    invalid,
-    text::{id_text, time_text},
-};
+use crate::invalid;
 
 /// The body of a request that updates a node.
 #[derive(Debug, Default, Deserialize)]

@@ -6,12 +6,13 @@ use rcon_proto::{
     secrets::SecretIdKind,
     v1::{self, PutMode, SecretKind},
 };
+use rcon_rules::text::id_text;
 use rcon_types::{Failure, FailureKind};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::spec::{Driver, Strings};
-use crate::{invalid, text::id_text};
+use crate::invalid;
 
 /// The body of a request that creates or updates a secret or a config. It has no `Debug`, which would show the data.
 #[derive(Default, Deserialize)]

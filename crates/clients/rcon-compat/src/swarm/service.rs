@@ -1,6 +1,10 @@
 //! From Docker's `ServiceSpec` to rcon's. Managers validate the result.
 
 use rcon_proto::v1::{self, EndpointMode, FailureAction, PublishMode, RestartCondition, ServiceMode, UpdateOrder};
+use rcon_rules::{
+    service::words,
+    text::{id_text, quoted},
+};
 use rcon_types::{Failure, FailureKind, id::NetworkKind, lookup::is_half_of_stack_name};
 
 use super::{
@@ -9,11 +13,7 @@ use super::{
     spec::{EndpointSpec, Mode, Placement, Platform, Reservations, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig},
     update,
 };
-use crate::{
-    invalid,
-    service::words,
-    text::{id_text, quoted},
-};
+use crate::invalid;
 
 /// The largest request that is stored as it was sent. A larger one is shown as managers have normalised it.
 const MAX_STORED_BYTES: usize = 64 << 10;

@@ -6,6 +6,7 @@ use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESTART_DELAY_MS},
     v1,
 };
+use rcon_rules::service::words;
 use rcon_types::{duration::DEFAULT_STOP_TIMEOUT_S, go_json};
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use super::{
     omit_empty,
     spec::{Privileges, Profile, RestartPolicy, ServiceSpec, UpdateConfig},
 };
-use crate::service::{service_spec, words};
+use crate::service::service_spec;
 
 /// The default of `StopGracePeriod`, in nanoseconds.
 const STOP_GRACE_PERIOD: u64 = DEFAULT_STOP_TIMEOUT_S as u64 * 1_000_000_000;

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::v1;
+use rcon_rules::text::{map_json, map_json_or_null, time_text};
 use rcon_types::{Failure, FailureKind};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
-
-use crate::text::{map_json, map_json_or_null, time_text};
 
 /// The label by which Docker marks anonymous volumes since version 1.42.
 const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";

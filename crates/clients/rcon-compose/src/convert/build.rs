@@ -5,8 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rcon_compat::container::names::stored_host;
 use rcon_proto::v1::{self, SecretKind};
+use rcon_rules::container::names::stored_host;
 
 use super::{Converter, field::Field, security};
 use crate::{Build, Building, Dockerfile, build::BuildSecret, is_remote_context, path, schema::parse_flag};

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use rcon_compat::{container::names::stored_host, task_template};
 use rcon_proto::{convert::ip_bytes, v1};
+use rcon_rules::{container::names::stored_host, task_template};
 
 use super::{field::Field, logging, security};
 use crate::Host;

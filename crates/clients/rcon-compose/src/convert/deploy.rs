@@ -1,10 +1,10 @@
 //! `deploy`, and the older keys `scale`, `restart` and `platform`.
 
-use rcon_compat::service::words;
 use rcon_proto::{
     routes,
     v1::{self, FailureAction, RestartCondition, ServiceMode, UpdateOrder},
 };
+use rcon_rules::service::words;
 
 use super::field::Field;
 

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, str::FromStr};
 
-use rcon_compat::when::duration_ms;
+use rcon_rules::when::duration_ms;
 use rcon_types::{ByteSize, Failure, failure::untyped};
 
 use crate::{Diagnostics, Position, node::Node};

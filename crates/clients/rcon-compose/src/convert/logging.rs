@@ -1,10 +1,10 @@
 //! `logging`
 
-use rcon_compat::{
+use rcon_proto::v1;
+use rcon_rules::{
     container::options::{LOG_DRIVERS, log_settings},
     log_driver::option_names,
 };
-use rcon_proto::v1;
 
 use super::field::Field;
 

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
-use rcon_compat::service::{ports, words};
+use rcon_compat::service::ports;
 use rcon_proto::{
     convert::{ip_bytes, prefix_to_wire},
     v1::{self, EndpointMode, PublishMode},
 };
+use rcon_rules::service::words;
 use rcon_types::{ContainerName, Mtu, NetworkName, network_options};
 
 use super::{Converter, field::Field};

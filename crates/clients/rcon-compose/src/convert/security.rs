@@ -1,7 +1,7 @@
 //! The keys of a service that confine its containers, or give them more.
 
-use rcon_compat::container::options;
 use rcon_proto::v1;
+use rcon_rules::container::options;
 use rcon_types::{
     Failure, FailureKind,
     device::{DeviceRequest, split_name},

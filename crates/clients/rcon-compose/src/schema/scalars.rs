@@ -1,6 +1,6 @@
 //! Checks a scalar, and writes it as `docker stack config` does. With or without quotes it means the same, except for a file mode.
 
-use rcon_compat::when::setting_ms;
+use rcon_rules::when::setting_ms;
 use rcon_types::{ByteSize, duration::duration_text};
 
 use crate::{

@@ -1,6 +1,7 @@
 //! Expands the short syntax of a key into the long one.
 
-use rcon_compat::{container::command_line, service::ports, text::ip_text};
+use rcon_compat::{container::command_line, service::ports};
+use rcon_rules::text::ip_text;
 use rcon_types::mount::Propagation;
 
 use super::scalars::Checked;
@@ -51,7 +52,7 @@ pub fn port_entries(node: &Node, text: &str) -> Result<Vec<Node>, Problem> {
     let entries = parsed.iter().map(|port| {
         let published = if port.published == 0 { String::new() } else { port.published.to_string() };
         node.derive(Value::Map(node.derive_map(&[
-            ("mode", rcon_compat::service::words::publish_mode(port.mode())),
+            ("mode", rcon_rules::service::words::publish_mode(port.mode())),
             ("host_ip", &ip_text(&port.address)),
             ("target", &port.target.to_string()),
             ("published", &published),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::text::id_text;
 use rcon_health::{cluster::Cluster, rate};
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::id::NodeKind;
 use serde::Serialize;
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use axum::{http::StatusCode, response::IntoResponse};
 use rcon_clock::now_ms;
 use rcon_compat::{
-    filters::Filters,
     image::{
         Shown,
         api::{self as docker, Usage},
@@ -14,6 +13,7 @@ use rcon_compat::{
 };
 use rcon_oci::platform::PlatformName;
 use rcon_proto::v1;
+use rcon_rules::filters::Filters;
 use serde_json::json;
 
 use super::{Call, find, find_for, parse_name, platform_mismatch};

@@ -8,9 +8,9 @@ use rcon_clock::now_ms;
 use rcon_compat::{
     network::{api::CreateRequest, spans_hosts},
     prune,
-    text::id_text,
 };
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::{Failure, FailureKind, failure::Reason, id::NetworkKind};
 use serde_json::json;
 

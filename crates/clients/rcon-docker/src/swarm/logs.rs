@@ -9,10 +9,10 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use rcon_compat::{
     container::api::{log_line, log_time_ns},
     service::log_sources::{LISTING_INTERVAL, OPEN_TIMEOUT, Reader, Sources},
-    text::id_text,
 };
 use rcon_proto::v1::{self, read_cluster_request::Query as Read};
 use rcon_rpc::{Channel, channel::NODE_HEADER, status_to_failure, tonic::Request, v1::containers_client::ContainersClient};
+use rcon_rules::text::id_text;
 use rcon_types::{
     Failure,
     id::{ServiceKind, TaskKind},

@@ -2,11 +2,9 @@
 
 use axum::{extract::State, http::StatusCode};
 use rcon_agent::operations::MembershipStatus;
-use rcon_compat::{
-    swarm::{InitRequest, JoinRequest, UnlockRequest},
-    text::id_text,
-};
+use rcon_compat::swarm::{InitRequest, JoinRequest, UnlockRequest};
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::{Role, id::NodeKind};
 use serde_json::json;
 use tracing::warn;

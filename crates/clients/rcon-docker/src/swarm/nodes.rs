@@ -4,11 +4,9 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use rcon_compat::{
-    swarm::{NodeSpec, node_document},
-    text::id_text,
-};
+use rcon_compat::swarm::{NodeSpec, node_document};
 use rcon_proto::v1::{self, read_cluster_request::Query as Read};
+use rcon_rules::text::id_text;
 use rcon_types::id::NodeKind;
 
 use super::errors::{refused, require_version, rpc_error, version};

@@ -7,15 +7,13 @@ use axum::{
     routing::{get, post},
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use rcon_compat::{
-    swarm::{SecretSpec, secret_document},
-    text::id_text,
-};
+use rcon_compat::swarm::{SecretSpec, secret_document};
 use rcon_proto::{
     secrets::SecretIdKind,
     v1::{self, SecretKind},
 };
 use rcon_rpc::batches::collect;
+use rcon_rules::text::id_text;
 use serde_json::{Value, json};
 
 use super::errors::{refused, require_create, require_version, rpc_error, version};

@@ -8,12 +8,12 @@ use rcon_compat::{
     image::api::AuthConfig,
     policy,
     swarm::{Converted, ServiceSpec, service_document},
-    text::id_text,
 };
 use rcon_proto::{
     services::registry_host,
     v1::{self, read_cluster_request::Query as Read},
 };
+use rcon_rules::text::id_text;
 use rcon_types::id::ServiceKind;
 use serde_json::{Value, json};
 

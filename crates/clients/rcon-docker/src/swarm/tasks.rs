@@ -6,8 +6,9 @@ use axum::{
     extract::{Path, State},
     http::StatusCode,
 };
-use rcon_compat::{labels::has_label, swarm::task_documents};
+use rcon_compat::swarm::task_documents;
 use rcon_proto::v1::{self, read_cluster_request::Query as Read};
+use rcon_rules::labels::has_label;
 
 use super::{
     nodes,

@@ -6,8 +6,9 @@ use axum::{
     http::StatusCode,
     routing::get,
 };
-use rcon_compat::{filters::Filters, volume::api as docker};
+use rcon_compat::volume::api as docker;
 use rcon_proto::v1;
+use rcon_rules::filters::Filters;
 use rcon_types::FailureKind;
 use serde_json::{Value, json};
 

@@ -6,10 +6,10 @@ use std::{
 };
 
 use nix::net::if_::if_nametoindex;
-use rcon_compat::container::names::{self, HOST_GATEWAY};
 use rcon_engine::NetworkFiles;
 use rcon_netplan::DNS_ADDRESS;
 use rcon_proto::{convert, v1};
+use rcon_rules::container::names::{self, HOST_GATEWAY};
 use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, text};
 use serde::{Deserialize, Serialize};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rcon_compat::container::options::check_log_settings;
 use rcon_engine::{ContainerRecord, Health, HealthCheck, HealthRequest, LogDriver, LogSettings, Probe, RestartPolicy, Rotation};
 use rcon_proto::v1::{self, restart_policy::Kind};
+use rcon_rules::container::options::check_log_settings;
 use rcon_types::Failure;
 
 /// What was asked for; nothing is Docker's `no`.

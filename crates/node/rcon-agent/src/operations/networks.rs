@@ -2,11 +2,9 @@
 
 mod cleanup;
 
-use rcon_compat::{
-    network::{self, Filter, api::Described},
-    text::id_text,
-};
+use rcon_compat::network::{self, Filter, api::Described};
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::{
     Failure, FailureKind,
     id::NetworkKind,

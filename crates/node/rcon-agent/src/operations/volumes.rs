@@ -184,7 +184,7 @@ impl Volumes {
             && matches!(self.engine.volume_content(name).await, Ok(Some(rcon_engine::VolumeContent::Data)))
         {
             let node =
-                if self.is_addressed() { format!("--node {} ", rcon_compat::text::shell_word(&self.hostname)) } else { String::new() };
+                if self.is_addressed() { format!("--node {} ", rcon_rules::text::shell_word(&self.hostname)) } else { String::new() };
             let hint = format!("give the name of a new volume, or delete this one and its files with `rconctl volume rm {node}{name}`");
             return Failure::from(error).hint(hint);
         }

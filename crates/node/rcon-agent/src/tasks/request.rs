@@ -1,7 +1,7 @@
 //! The container that a task asks for. Pure.
 
-use rcon_compat::task_template::{self, TaskContext};
 use rcon_proto::v1;
+use rcon_rules::task_template::{self, TaskContext};
 use rcon_types::{Failure, FailureKind, NetworkId, device::DeviceRequest};
 
 use crate::operations::SERVICE_NAME_LABEL;

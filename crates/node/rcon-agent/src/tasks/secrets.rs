@@ -5,11 +5,11 @@
 use std::io;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use rcon_compat::{
+use rcon_proto::{Bytes, convert::id_bytes, v1};
+use rcon_rules::{
     secret::template::Sources,
     task_template::{self, TaskContext},
 };
-use rcon_proto::{Bytes, convert::id_bytes, v1};
 use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::time::sleep;
 use tracing::warn;

@@ -8,8 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use rcon_compat::dockerignore::{IgnoreRules, Verdict};
 use rcon_proto::v1;
+use rcon_rules::dockerignore::{IgnoreRules, Verdict};
 use rcon_types::text::{FILE_LIMIT_BYTES, read_text};
 
 use super::{

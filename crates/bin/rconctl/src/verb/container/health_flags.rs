@@ -1,8 +1,8 @@
 //! `--health-…`.
 
 use clap::Args;
-use rcon_compat::when;
 use rcon_proto::v1;
+use rcon_rules::when;
 
 use crate::report::{Report, invalid};
 

@@ -1,8 +1,8 @@
 //! `--log-driver` and `--log-opt`.
 
 use clap::Args;
-use rcon_compat::container::options::log_settings;
 use rcon_proto::v1;
+use rcon_rules::container::options::log_settings;
 
 use crate::report::{Report, invalid};
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use rcon_compat::container::names::one_host_each;
 use rcon_proto::{convert, v1};
+use rcon_rules::container::names::one_host_each;
 
 /// What a container finds beside what its networks say.
 #[derive(Debug, Args)]

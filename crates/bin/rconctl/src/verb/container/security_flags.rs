@@ -3,8 +3,9 @@
 use std::fs;
 
 use clap::Args;
-use rcon_compat::container::{device_requests, options};
+use rcon_compat::container::device_requests;
 use rcon_proto::v1;
+use rcon_rules::container::options;
 use rcon_types::{
     ByteSize,
     text::{FILE_LIMIT_BYTES, read_text},

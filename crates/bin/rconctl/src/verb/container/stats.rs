@@ -7,9 +7,9 @@ use std::{
 };
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::shorten;
 use rcon_proto::v1;
 use rcon_rpc::batches::collect;
+use rcon_rules::text::shorten;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 

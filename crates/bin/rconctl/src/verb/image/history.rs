@@ -1,8 +1,8 @@
 //! `rconctl image history`
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::{shorten, time_text};
 use rcon_proto::v1;
+use rcon_rules::text::{shorten, time_text};
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 //!
 //! A host stores one platform of an image, so the flag selects nothing: it fails for an image of another platform.
 
-use rcon_compat::text::printable;
 use rcon_oci::platform::PlatformName;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use crate::{

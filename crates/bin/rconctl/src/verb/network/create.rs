@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::{Args as ClapArgs, ValueEnum};
-use rcon_compat::{network, text::id_text};
+use rcon_compat::network;
 use rcon_proto::{convert, v1};
+use rcon_rules::text::id_text;
 use rcon_types::id::NetworkKind;
 
 use crate::{

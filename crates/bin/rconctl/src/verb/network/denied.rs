@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args as ClapArgs;
-use rcon_compat::{
-    denial::{
-        self, Count, Flow,
-        script::{Deployed, Services, script},
-    },
-    text::time_text,
+use rcon_compat::denial::{
+    self, Count, Flow,
+    script::{Deployed, Services, script},
 };
 use rcon_compose::STACK_LABEL;
 use rcon_proto::{
@@ -16,6 +13,7 @@ use rcon_proto::{
     v1::{self, denial_gap::Cause},
 };
 use rcon_rpc::{batches::collect, v1::denials_client::DenialsClient};
+use rcon_rules::text::time_text;
 use rcon_types::{Failure, FailureKind};
 
 use crate::{

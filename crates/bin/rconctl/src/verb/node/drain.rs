@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rcon_compat::text::printable;
 use rcon_proto::v1::{self, ReplicationPhase, TaskCause, TaskState};
+use rcon_rules::text::printable;
 use rcon_types::{Availability, Failure, FailureKind};
 
 use crate::{

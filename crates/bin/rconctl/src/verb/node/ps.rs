@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args as ClapArgs;
-use rcon_compat::{
+use rcon_compat::service::task_row;
+use rcon_proto::{Bytes, v1};
+use rcon_rules::{
     filters::Filters,
-    service::{TaskFilter, task_row},
+    service::TaskFilter,
     text::{id_text, ip_text, shorten},
 };
-use rcon_proto::{Bytes, v1};
 use rcon_types::id::NodeKind;
 use serde_json::{Value, json};
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use rcon_compat::text::printable;
 use rcon_proto::v1::{self, ForwardFrame, forward_frame::Kind};
 use rcon_rpc::{
     forward::{CONNECTION_HEADER, QUEUE},
     tonic::{Request, Streaming},
     v1::port_forward_client::PortForwardClient,
 };
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 use tokio::{
     sync::{Mutex, mpsc},

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::id_text;
 use rcon_proto::{
     secrets::{SecretIdKind, check_name},
     v1::{self, SecretKind},
 };
+use rcon_rules::text::id_text;
 
 use super::{client, data};
 use crate::{

@@ -1,11 +1,11 @@
 //! Calls of the gRPC service `Services`.
 
-use rcon_compat::text::id_text;
 use rcon_proto::v1;
 use rcon_rpc::{
     batches::collect,
     tonic::{Response, Status},
 };
+use rcon_rules::text::id_text;
 use rcon_types::{FailureKind, id::ServiceKind};
 
 use crate::{connect::Agent, report::Report};

@@ -1,8 +1,9 @@
 //! Pinning a service's image to a digest, so that all tasks run the same one.
 
 use clap::Args;
-use rcon_compat::{image::kept, text::printable};
+use rcon_compat::image::kept;
 use rcon_proto::{services::registry_host, v1};
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
 use crate::{

@@ -1,8 +1,9 @@
 //! `rconctl service inspect`, and services and tasks in `rconctl inspect`.
 
 use clap::Args as ClapArgs;
-use rcon_compat::{service, text::id_text};
+use rcon_compat::service;
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::{
     FailureKind,
     id::{NetworkKind, ServiceKind},

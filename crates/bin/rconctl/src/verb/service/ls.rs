@@ -1,8 +1,9 @@
 //! `rconctl service ls`
 
 use clap::Args as ClapArgs;
-use rcon_compat::{service::service_row, text::printable};
+use rcon_compat::service::service_row;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 
 use super::{client, state, wait::paths};
 use crate::{

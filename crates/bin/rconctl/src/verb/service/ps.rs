@@ -1,8 +1,9 @@
 //! `rconctl service ps`
 
 use clap::Args as ClapArgs;
-use rcon_compat::{service::task_row, text::id_text};
+use rcon_compat::service::task_row;
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::id::NodeKind;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Which tasks a word on the command line means: `web`, `web.2`, `web.NODE`, `web.2.TASK_ID`, or a task's id.
 
-use rcon_compat::text::printable;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::client;

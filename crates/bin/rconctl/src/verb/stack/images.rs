@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
-use rcon_compat::{image::kept, text::printable};
+use rcon_compat::image::kept;
 use rcon_compose::{Cluster, Diagnostics, Service, Stack};
 use rcon_oci::platform::PlatformName;
 use rcon_proto::{services::registry_host, v1};
+use rcon_rules::text::printable;
 use rcon_types::{FailureKind, registry::ImageParts};
 
 use super::{

@@ -1,9 +1,9 @@
 //! `rconctl stack rollback`, and the calls with which other verbs maintain what it restores.
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::time_text;
 use rcon_compose::Plan;
 use rcon_proto::v1;
+use rcon_rules::text::time_text;
 use rcon_types::FailureKind;
 
 use super::{

@@ -2,12 +2,12 @@
 
 use std::{fs::File, io, time::Duration};
 
-use rcon_compat::when;
 use rcon_proto::{
     alerts::MAX_URL_BYTES,
     v1::{self, AlertFormat},
 };
 use rcon_rpc::v1::alerts_client::AlertsClient;
+use rcon_rules::when;
 use rcon_types::text::{decode_lossy, read_bytes};
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Flags of Docker's `swarm init`, `update` and `ca` for settings that rcon does not have. The value that rcon uses anyway is accepted.
 
-use rcon_compat::when;
+use rcon_rules::when;
 
 /// `--dispatcher-heartbeat`
 pub fn heartbeat(text: &str) -> Result<(), String> {

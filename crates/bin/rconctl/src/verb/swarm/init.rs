@@ -1,8 +1,8 @@
 //! `rconctl swarm init`
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::id_text;
 use rcon_proto::v1;
+use rcon_rules::text::id_text;
 use rcon_types::{Availability, id::NodeKind};
 
 use super::{

@@ -18,7 +18,7 @@ mod unlock_key;
 mod update;
 
 use clap::Subcommand;
-use rcon_compat::when;
+use rcon_rules::when;
 
 use crate::{daemon::Daemon, report::Outcome};
 

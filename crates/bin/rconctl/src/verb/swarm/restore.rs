@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
 use rcon_backup::BackupName;
-use rcon_compat::text::id_text;
 use rcon_identity::lock;
 use rcon_proto::{
     Bytes,
     v1::{self, swarm_restore_request::Part},
 };
 use rcon_rpc::tonic::Request;
+use rcon_rules::text::id_text;
 use rcon_types::id::NodeKind;
 
 use super::automatic_backups::{key_file, stored};

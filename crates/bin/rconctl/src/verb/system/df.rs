@@ -1,9 +1,9 @@
 //! `rconctl system df`
 
 use clap::Args as ClapArgs;
-use rcon_compat::{labels::labels_text, template::Template, text::shorten};
 use rcon_proto::v1;
 use rcon_rpc::batches::collect;
+use rcon_rules::{labels::labels_text, template::Template, text::shorten};
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 

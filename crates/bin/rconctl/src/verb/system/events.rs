@@ -1,12 +1,10 @@
 //! `rconctl events`
 
 use clap::Args as ClapArgs;
-use rcon_compat::{
-    event::{Filter, object, text},
-    template::Template,
-};
+use rcon_compat::event::{Filter, object, text};
 use rcon_proto::v1;
 use rcon_rpc::tonic::Request;
+use rcon_rules::template::Template;
 
 use crate::{
     clock,

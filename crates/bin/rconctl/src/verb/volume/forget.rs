@@ -1,8 +1,8 @@
 //! `rconctl volume forget`
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::printable;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use crate::{

@@ -1,8 +1,8 @@
 //! `rconctl volume promote`
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::{id_text, printable, time_text};
 use rcon_proto::v1;
+use rcon_rules::text::{id_text, printable, time_text};
 use rcon_types::{Failure, FailureKind, id::NodeKind};
 
 use super::standby::finish;

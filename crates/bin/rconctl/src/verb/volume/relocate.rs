@@ -6,8 +6,8 @@ use std::{
 };
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::printable;
 use rcon_proto::v1::{self, TaskState};
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use crate::{

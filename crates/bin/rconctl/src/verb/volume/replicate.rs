@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use rcon_compat::when::duration_ms;
 use rcon_proto::v1;
+use rcon_rules::when::duration_ms;
 use rcon_types::{ByteSize, Failure, FailureKind};
 
 use super::{

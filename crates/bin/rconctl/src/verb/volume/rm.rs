@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal};
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::printable;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use super::node::NodeFlag;

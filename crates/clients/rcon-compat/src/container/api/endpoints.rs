@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::v1;
+use rcon_rules::text::{id_text, ip_text, mac_text};
 use rcon_types::id::{EndpointKind, NetworkKind};
 use serde::Serialize;
 
 use super::{is_zero, networks::BRIDGE};
-use crate::text::{id_text, ip_text, mac_text};
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]

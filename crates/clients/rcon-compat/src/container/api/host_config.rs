@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rcon_proto::v1::{self, block_io_limit::Kind};
+use rcon_rules::container::options::{log_settings, security_option};
 use rcon_types::{
     ByteSize, Failure,
     system_paths::{MASKED_PATHS, READ_ONLY_PATHS},
@@ -10,11 +11,7 @@ use rcon_types::{
 use serde::{Deserialize, Serialize};
 
 use super::{MountSpec, items, networks::PortBinding};
-use crate::{
-    container::device_requests::ApiRequest,
-    container::options::{log_settings, security_option},
-    invalid,
-};
+use crate::{container::device_requests::ApiRequest, invalid};
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -238,7 +235,7 @@ impl HostConfig {
         match driver.as_str() {
             // Docker does not look at the options of `none`.
             "none" => log_settings(driver, []),
-            _ if crate::container::options::check_log_driver(driver).is_ok() => {
+            _ if rcon_rules::container::options::check_log_driver(driver).is_ok() => {
                 log_settings(driver, config.iter().map(|(key, value)| (key.as_str(), value.as_str())))
             }
             _ => Err(invalid(format!("logger: no log driver named '{driver}' is registered"))),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::v1;
+use rcon_rules::text::mac_text;
 use rcon_types::system_paths::{MASKED_PATHS, READ_ONLY_PATHS};
 use serde_json::{Map, Value, json};
 
@@ -15,7 +16,7 @@ use super::{
     summary::{mount_points, network_mode},
     to_value,
 };
-use crate::{container::object, policy::container_labels, text::mac_text};
+use crate::{container::object, policy::container_labels};
 
 /// Fields of `HostConfig` that the daemon fills in or resolves.
 const RESOLVED: [&str; 5] = ["CgroupnsMode", "IpcMode", "PidMode", "Runtime", "ShmSize"];

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use rcon_proto::{Bytes, convert, ports, v1};
+use rcon_rules::container::names::one_host_each;
 use rcon_types::{ContainerPort, Failure, MacAddr, PortError, Publication};
 use serde::{Deserialize, Serialize};
 
 use super::{config::Config, host_config::HostConfig, items};
-use crate::{container::names::one_host_each, invalid};
+use crate::invalid;
 
 /// The default network.
 pub(super) const BRIDGE: &str = "bridge";

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use rcon_rules::text::time_text;
 use serde_json::{Map, Value, json};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-
-use crate::text::time_text;
 
 /// `/proc/stat` and `cpuacct.stat` count in `USER_HZ`, which is 100 on Linux.
 const NANOS_PER_TICK: u64 = 10_000_000;

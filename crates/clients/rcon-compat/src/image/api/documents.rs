@@ -1,13 +1,11 @@
 //! The documents that describe images.
 
 use rcon_proto::v1;
+use rcon_rules::text::{map_json_or_null, time_text};
 use rcon_types::Failure;
 use serde_json::{Map, Value, json};
 
-use crate::{
-    image::{Shown, object},
-    text::{map_json_or_null, time_text},
-};
+use crate::image::{Shown, object};
 
 /// The counts of a list entry that are expensive to get. Docker prints -1 for one that was not computed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

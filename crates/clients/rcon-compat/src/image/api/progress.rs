@@ -1,11 +1,11 @@
 //! The JSON lines that report a pull, a push or a load.
 
 use rcon_proto::v1::{self, TransferStep, transfer_update::Update};
+use rcon_rules::text::shorten;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use super::Name;
-use crate::text::shorten;
 
 /// A line with a sentence.
 #[must_use]

@@ -1,9 +1,10 @@
 //! Docker's rules and wording for the removal of images.
 
 use rcon_proto::v1;
+use rcon_rules::text::shorten;
 use serde_json::{Value, json};
 
-use crate::{container::is_up, text::shorten};
+use crate::container::is_up;
 
 /// Why Docker would refuse to remove `image`, which was named as `asked` and has the containers `users`.
 #[must_use]

@@ -1,10 +1,11 @@
 //! Searches of a registry: the request, and the registry's answer.
 
+use rcon_rules::filters::Filters;
 use rcon_types::{Failure, FailureKind, go_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{filters::Filters, invalid};
+use crate::invalid;
 
 const DEFAULT_RESULTS: u32 = 25;
 const MAX_RESULTS: u32 = 100;

@@ -1,6 +1,7 @@
 //! The document of a network, and how a name or id selects one.
 
 use rcon_proto::{services::INGRESS_NETWORK, v1};
+use rcon_rules::text::{id_text, ip_text, mac_text, map_json, map_json_or_null, time_text};
 use rcon_types::{
     Failure, FailureKind,
     id::{EndpointKind, NetworkKind},
@@ -13,7 +14,6 @@ use crate::{
     container::is_up,
     invalid,
     network::{of_cluster, view::ipam},
-    text::{id_text, ip_text, mac_text, map_json, map_json_or_null, time_text},
 };
 
 /// A network with its settings.

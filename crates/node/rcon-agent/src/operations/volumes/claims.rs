@@ -1,8 +1,8 @@
 //! Checks that a task gets the copies that its slot has claimed, and stores the claims with them.
 
-use rcon_compat::task_template::{TaskContext, volume_name};
 use rcon_engine::{VolumeContent, VolumeSummary, VolumeUse};
 use rcon_proto::{v1, volumes::MAY_BE_EMPTY_LABEL};
+use rcon_rules::task_template::{TaskContext, volume_name};
 use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 use tracing::{debug, warn};
 

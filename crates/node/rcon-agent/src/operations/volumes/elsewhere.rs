@@ -62,6 +62,6 @@ impl Volumes {
 
 fn redirection(mut failure: Failure, elsewhere: Elsewhere, command: &str, name: &str) -> Failure {
     failure.causes.push(elsewhere.message);
-    let node = rcon_compat::text::shell_word(&elsewhere.node);
+    let node = rcon_rules::text::shell_word(&elsewhere.node);
     failure.hint(format!("repeat the command on node {node}, or run `rconctl volume {command} --node {node} {name}` on a manager"))
 }

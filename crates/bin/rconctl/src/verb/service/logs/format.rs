@@ -1,8 +1,8 @@
 //! The lines of `service logs`: `web.1.TASK_ID@node    | text`.
 
 use clap::Args;
-use rcon_compat::text::{id_text, printable, shorten};
 use rcon_proto::v1;
+use rcon_rules::text::{id_text, printable, shorten};
 use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
 use time::OffsetDateTime;
 

@@ -14,8 +14,8 @@ pub mod values;
 
 pub use list_edits::ListEdits;
 pub use lists::Lists;
-use rcon_compat::task_template;
 use rcon_proto::v1;
+use rcon_rules::task_template;
 pub use settings::Settings;
 
 use crate::report::{Report, invalid};

@@ -2,8 +2,8 @@
 //! [`rollout`](super::rollout).
 
 use clap::Args;
-use rcon_compat::service::words;
 use rcon_proto::v1::{self, ServiceMode};
+use rcon_rules::service::words;
 use rcon_types::ByteSize;
 
 use super::{

@@ -1,14 +1,18 @@
 //! Parsers of single flag values. clap puts the flag and the value before their messages.
 
 use rcon_compat::{
-    container::{command_line, names, options},
+    container::command_line,
     secret::reference,
-    service::{mounts, ports, words},
-    when,
+    service::{mounts, ports},
 };
 use rcon_proto::{
     routes,
     v1::{self, EndpointMode, FailureAction, RestartCondition, ServiceMode, UpdateOrder, mount::Source},
+};
+use rcon_rules::{
+    container::{names, options},
+    service::words,
+    when,
 };
 use rcon_types::{ContainerName, Failure};
 
@@ -135,7 +139,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
         let kind = if source.starts_with(['/', '.']) { "bind" } else { "volume" };
         let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
         let read_only = if options.split(',').any(|option| option == "ro") { ",readonly" } else { "" };
-        let [source, target] = [source, target].map(rcon_compat::text::shell_word);
+        let [source, target] = [source, target].map(rcon_rules::text::shell_word);
         return Err(format!("that is the form of `run -v`; write `type={kind},src={source},dst={target}{read_only}`"));
     }
     let mut mount = mounts::parse(text).map_err(|failure| failure.message)?;

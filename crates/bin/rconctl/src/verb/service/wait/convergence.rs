@@ -2,12 +2,12 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use rcon_compat::text::printable;
 use rcon_proto::{
     Bytes,
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, MAX_RESTART_DELAY_MS},
     v1::{self, ServiceChange, TaskCause, UpdateState},
 };
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use super::{dependencies::awaits_dependencies, frame::problems};

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use rcon_compat::{service::words, text::printable};
 use rcon_proto::v1;
+use rcon_rules::{service::words, text::printable};
 
 use super::convergence::Verdict;
 use crate::verb::service::{client, state};

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use rcon_compat::{
-    service::logs::{LogCursor, has_started},
-    text::printable,
-};
+use rcon_compat::service::logs::{LogCursor, has_started};
 use rcon_proto::v1::{self, TaskState};
+use rcon_rules::text::printable;
 use tokio::time::timeout;
 
 use super::frame::{Problem, slots};

@@ -6,9 +6,9 @@ use std::{
 };
 
 use futures::{StreamExt, stream};
-use rcon_compat::text::{id_text, printable};
 use rcon_proto::v1;
 use rcon_rpc::{batches::collect, v1::monitoring_client::MonitoringClient};
+use rcon_rules::text::{id_text, printable};
 use rcon_types::{id::NodeKind, list::abridged};
 
 use crate::{connect::Agent, listing};

@@ -1,7 +1,7 @@
 //! Warns of the tasks that a change has stopped while they had requests in progress.
 
-use rcon_compat::text::printable;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 
 use crate::{connect::Agent, verb::service::client};
 

@@ -2,11 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use rcon_compat::{
-    route::{state_word as route_word, url},
-    text::printable,
-};
+use rcon_compat::route::{state_word as route_word, url};
 use rcon_proto::v1::{self, RouteState};
+use rcon_rules::text::printable;
 
 use super::Poller;
 use crate::{

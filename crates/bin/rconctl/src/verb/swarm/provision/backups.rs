@@ -1,7 +1,7 @@
 //! Turns automatic backups on for a cluster that never had them, and makes one before an upgrade.
 
-use rcon_compat::text::id_text;
 use rcon_provision::{Action, Host, Plan};
+use rcon_rules::text::id_text;
 use rcon_types::{Failure, id::ClusterKind};
 
 use super::{

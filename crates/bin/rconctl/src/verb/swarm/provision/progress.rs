@@ -6,7 +6,7 @@ use std::{
     io::{IsTerminal, stdout},
 };
 
-use rcon_compat::text::printable;
+use rcon_rules::text::printable;
 
 use crate::{
     output::warnings,

@@ -2,8 +2,8 @@
 
 use std::{fmt::Display, io, path::Path, process::Stdio, time::Duration};
 
-use rcon_compat::text::printable;
 use rcon_provision::ReleaseFile;
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind, text::decode_lossy};
 use sha2::{Digest, Sha256};
 use tokio::{io::AsyncReadExt, process::Command};

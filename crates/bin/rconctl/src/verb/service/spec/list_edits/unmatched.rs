@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::text::printable;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 
 use super::{ListEdits, key_of, removes_port};
 use crate::report::{Report, invalid};
