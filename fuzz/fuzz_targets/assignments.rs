@@ -10,6 +10,6 @@ fuzz_target!(|input: (Vec<u8>, Vec<u8>, String)| {
     let mut delta = v1::AssignmentsDelta::decode(&delta[..]).unwrap_or_default();
     // One that does not fit is refused at once.
     (delta.epoch, delta.from_revision) = (full.epoch, full.revision);
-    rcon_agent::fuzzing::follow(full, delta);
-    rcon_agent::fuzzing::resolv_conf(&text);
+    rcon_networking::fuzzing::follow(full, delta);
+    rcon_networking::fuzzing::resolv_conf(&text);
 });

@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: (&str, &str)| rcon_agent::fuzzing::cni(input.0, input.1));
+fuzz_target!(|input: (&str, &str)| rcon_networking::fuzzing::cni(input.0, input.1));

@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|input: (&[u8], &[u8])| rcon_agent::fuzzing::network_plugin(input.0, input.1));
+fuzz_target!(|input: (&[u8], &[u8])| rcon_networking::fuzzing::network_plugin(input.0, input.1));

@@ -1,23 +1,14 @@
-//! The layers of `rcon-agent`: each folder uses only those below it, and no modules import each other.
+//! The crates of the agent: no modules import each other, and each folder of `rcon-agent` uses only those below it.
 
-use super::modules::{files, imports, on_cycles, upward};
+use super::modules::{Module, files, imports, on_cycles, upward};
 
 const AGENT: &str = "rcon-agent";
 
-/// The top-level modules, highest layer first.
-const LAYERS: &[&[&str]] = &[
-    &["agent", "fuzzing"],
-    &["api"],
-    &["tasks"],
-    &["standby"],
-    &["observe"],
-    &["operations"],
-    &["peers"],
-    &["cluster"],
-    &["network"],
-    &["session"],
-    &["disk_use", "events", "file", "host", "limits"],
-];
+/// The crates that the agent wires.
+const PARTS: &[&str] = &["rcon-diagnostics", "rcon-operations", "rcon-peers", "rcon-membership", "rcon-networking", "rcon-session"];
+
+/// The top-level modules of `rcon-agent`, highest layer first.
+const LAYERS: &[&[&str]] = &[&["agent"], &["api"], &["tasks"], &["standby"], &["limits"]];
 
 #[test]
 fn each_folder_of_the_agent_uses_only_those_below_it() {
@@ -29,13 +20,19 @@ fn each_folder_of_the_agent_uses_only_those_below_it() {
 
 #[test]
 fn no_modules_of_the_agent_import_each_other() {
-    let cyclic = on_cycles(&imports(AGENT));
+    let mut all = imports(AGENT);
+    for part in PARTS {
+        // Such a crate counts as a folder.
+        let in_folder = |module: Module| [vec![(*part).to_owned()], module].concat();
+        all.extend(imports(part).into_iter().map(|(from, to)| (in_folder(from), in_folder(to))));
+    }
+    let cyclic = on_cycles(&all);
     assert!(cyclic.is_empty(), "these modules are on an import cycle: {cyclic:?}");
 }
 
 #[test]
 fn the_operations_layer_knows_nothing_of_grpc() {
-    let files: Vec<_> = files(AGENT).into_iter().filter(|(module, _)| module[0] == "operations").collect();
+    let files = files("rcon-operations");
     assert!(!files.is_empty());
     let wrong: Vec<_> =
         files.iter().filter(|(_, code)| code.contains("tonic") || code.contains("rcon_rpc")).map(|(module, _)| module).collect();

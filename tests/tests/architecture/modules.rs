@@ -15,7 +15,10 @@ pub type Module = Vec<String>;
 pub fn upward(imports: &[(Module, Module)], layers: &[&[&str]]) -> Vec<String> {
     let layer = |module: &Module| layers.iter().position(|names| names.contains(&module[0].as_str()));
     // A path that is in no layer is a new module, or a re-export of the crate's root, which would hide its layer.
-    let wrong = imports.iter().filter(|(from, to)| !matches!((layer(from), layer(to)), (Some(from), Some(to)) if from <= to));
+    let wrong = imports
+        .iter()
+        .filter(|(from, _)| !from.is_empty())
+        .filter(|(from, to)| !matches!((layer(from), layer(to)), (Some(from), Some(to)) if from <= to));
     wrong.map(|(from, to)| format!("{} uses {}", from.join("::"), to.join("::"))).collect()
 }
 
@@ -58,15 +61,15 @@ pub fn imports(package: &str) -> Vec<(Module, Module)> {
     imports
 }
 
-/// A crate's modules, each with its code and without comments. The crate's root only declares and re-exports.
+/// A crate's modules, each with its code and without comments. The crate's root has the empty path.
 pub fn files(package: &str) -> Vec<(Module, String)> {
     let root = &super::packages()[package].directory.join("src");
     let module = |path: &Path| -> Option<Module> {
         let path = path.strip_prefix(root).ok()?.with_extension("");
-        Some(path.iter().map(|part| part.to_string_lossy().into_owned()).filter(|part| part != "mod").collect())
+        Some(path.iter().map(|part| part.to_string_lossy().into_owned()).filter(|part| part != "mod" && part != "lib").collect())
     };
     let code = |text: &str| text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
-    super::sources().iter().filter_map(|(path, text)| Some((module(path)?, code(text)))).filter(|(module, _)| module != &["lib"]).collect()
+    super::sources().iter().filter_map(|(path, text)| Some((module(path)?, code(text)))).collect()
 }
 
 /// Every path in `code` that begins with `crate::` or `super::`, from the crate's root.

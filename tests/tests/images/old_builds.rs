@@ -41,7 +41,7 @@ fn without_grace_period(directory: &Path) -> HostOptions {
     let config = directory.join("rcond.toml");
     fs::write(&config, "image_gc_min_age_s = 0\nimage_gc_high_percent = 99\n").unwrap();
     let daemon = Daemon::Rcond { arguments: vec!["--config".to_owned(), config.display().to_string()] };
-    let environment = vec![("RCON_LOG".to_owned(), "info,openraft=error,rcon_agent::operations::images=debug".to_owned())];
+    let environment = vec![("RCON_LOG".to_owned(), "info,openraft=error,rcon_operations::images=debug".to_owned())];
     HostOptions { daemon, environment, ..HostOptions::default() }
 }
 

@@ -11,9 +11,10 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
-use rcon_agent::{ImageCollection, host::Attributes, operations::BuildSettings};
 use rcon_engine::CdiDirs;
 use rcon_image::RegistrySettings;
+use rcon_membership::host::Attributes;
+use rcon_operations::{BuildSettings, ImageCollection};
 use rcon_types::{
     ByteSize,
     text::{FILE_LIMIT_BYTES, decode, decode_lossy, read_bytes},
@@ -81,7 +82,7 @@ pub struct Flags {
     publish_address: Option<IpAddr>,
     /// MTU of bridge networks that set none; by default the smaller of 1500 and the default route's
     #[arg(long, value_name = "BYTES")]
-    bridge_mtu: Option<rcon_agent::BridgeMtu>,
+    bridge_mtu: Option<rcon_networking::local::BridgeMtu>,
     /// Serve Prometheus metrics at /metrics on this address
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_address: Option<SocketAddr>,
@@ -154,7 +155,7 @@ struct File {
     image_gc_min_age_s: Option<u64>,
     #[serde(default, deserialize_with = "unless_empty")]
     publish_address: Option<IpAddr>,
-    bridge_mtu: Option<rcon_agent::BridgeMtu>,
+    bridge_mtu: Option<rcon_networking::local::BridgeMtu>,
     #[serde(default, deserialize_with = "unless_empty")]
     metrics_address: Option<SocketAddr>,
     batch_cipher: Option<bool>,
@@ -204,7 +205,7 @@ pub struct Config {
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
     /// The MTU of bridge networks that set none; `None` follows the host's default route.
-    pub bridge_mtu: Option<rcon_agent::BridgeMtu>,
+    pub bridge_mtu: Option<rcon_networking::local::BridgeMtu>,
     /// Where metrics are served; none: nowhere.
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may use our own code of the cipher beside ring's.

@@ -3,13 +3,15 @@
 use std::{fs, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
-use rcon_agent::{
-    Agent, AgentOptions, BlobsService, DiagnosisService, NodeContainersService, NodeVolumesService, RecallService, SetLogFilter,
-};
+use rcon_agent::{Agent, AgentOptions, NodeContainersService, NodeVolumesService};
+use rcon_diagnostics::doctor::DiagnosisService;
 use rcon_engine::{Engine, EngineOptions, Remap, StorageDriver};
 use rcon_identity::IdentityStore;
 use rcon_image::{Transfers, Unpacker};
+use rcon_membership::recall::RecallService;
 use rcon_net::HostNet;
+use rcon_operations::SetLogFilter;
+use rcon_peers::blobs::BlobsService;
 use rcon_rpc::{
     LocalSocket, Named,
     v1::{
@@ -141,7 +143,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     stop.cancel();
     tokio::join!(agent.shut_down(), docker.join_all());
     if ending == Ending::Host {
-        shutdown::keeping_systemd_waiting("stopping containers", rcon_agent::operations::stop_containers(&engine)).await;
+        shutdown::keeping_systemd_waiting("stopping containers", rcon_operations::stop_containers(&engine)).await;
     }
     engine.close().await;
     local.await?.context("the local socket failed")

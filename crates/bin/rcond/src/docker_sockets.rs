@@ -7,8 +7,8 @@ use std::{
 };
 
 use anyhow::Context;
-use rcon_agent::Operations;
 use rcon_docker::{Access, Api};
+use rcon_operations::Operations;
 use rcon_rpc::LocalSocket;
 use rcon_types::api_socket::ApiSocket;
 use tokio::{net::UnixListener, task::JoinSet};

@@ -8,7 +8,6 @@ use std::{
     task::{Context, Poll},
 };
 
-use rcon_agent::LocalManager as _;
 use rcon_rpc::{
     failure_to_status, status_to_failure,
     tonic::{
@@ -22,6 +21,7 @@ use rcon_rpc::{
     },
     v1::services_server,
 };
+use rcon_session::link::LocalManager as _;
 use rcon_types::Failure;
 
 use crate::node::Node;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use rcon_agent::SetLogFilter;
+use rcon_operations::SetLogFilter;
 use tracing_subscriber::{EnvFilter, fmt, reload::Handle};
 
 use crate::log_limit::LimitedStderr;
@@ -22,7 +22,7 @@ pub enum LogFormat {
 /// is down is said once, by the manager's own liveness. It also complains of requests that come while it is told to stop.
 const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off,raft_log=warn,chunked_wal=warn";
 
-/// Starts logging; `RCON_LOG` holds a filter such as `debug` or `rcon_agent=debug,info`. What is returned sets another one.
+/// Starts logging; `RCON_LOG` holds a filter such as `debug` or `rcon_networking=debug,info`. What is returned sets another one.
 pub fn start(format: LogFormat) -> SetLogFilter {
     let filter = EnvFilter::try_from_env("RCON_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
     // A failed write would be reported with `eprintln!`, which panics when the log is a file on a full disk.

@@ -6,16 +6,20 @@
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
-use rcon_agent::{
-    BlobsService, ClusterSide, DiagnosisService, Entry, Founded, LocalManager, NodeContainersService, NodeSettings, NodeVolumesService,
-    RecallService,
-};
+use rcon_agent::{NodeContainersService, NodeVolumesService};
+use rcon_diagnostics::doctor::DiagnosisService;
 use rcon_identity::{Identity, IdentityStore, Lock, Membership, PeerIdentity, RequestedKey, UnlockKey};
 use rcon_manager::{
     Founding, Manager, ManagerGate,
     authorise::{Origin, classify, table::CallerClass},
     initial_transaction,
 };
+use rcon_membership::{
+    cluster_side::{ClusterSide, Entry, Founded},
+    recall::RecallService,
+    settings::NodeSettings,
+};
+use rcon_peers::blobs::BlobsService;
 use rcon_proto::{convert, v1};
 use rcon_raft::{Consensus, Planted, RaftError, RaftGate, RaftOptions, Timing};
 use rcon_rpc::{
@@ -25,6 +29,7 @@ use rcon_rpc::{
         node_volumes_server::NodeVolumesServer, recall_server::RecallServer, standby_server::StandbyServer,
     },
 };
+use rcon_session::link::LocalManager;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::{

@@ -66,7 +66,7 @@ fn described_settings(file: &str) -> Vec<(&str, String)> {
 pub fn metrics() -> String {
     format!(
         "{METRICS_INTRODUCTION}\n## On every node\n\n{}\n## On managers\n\nCounters start at 0 when the manager starts.\n\n{}",
-        metrics_table(&rcon_agent::sample_metrics()),
+        metrics_table(&rcon_diagnostics::figures::sample_metrics()),
         metrics_table(&rcon_manager::sample_metrics())
     )
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use rcon_agent::Operations;
+use rcon_operations::Operations;
 
 use crate::{cluster::Cluster, images::lookups::Lookups};
 

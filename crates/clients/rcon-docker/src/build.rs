@@ -14,9 +14,9 @@ use axum::{
     routing::post,
 };
 use futures::{StreamExt, stream};
-use rcon_agent::operations::{BuildFailure, Images, Source};
 use rcon_clock::now_ms;
 use rcon_compat::image::api::{AuthConfig, PullProgress};
+use rcon_operations::{BuildFailure, Images, Source};
 use rcon_proto::v1::{self, build_update::Update};
 use rcon_rules::filters::Filters;
 use rcon_types::go_json;

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use axum::http::StatusCode;
-use rcon_agent::operations::{MembershipStatus, System};
+use rcon_operations::{MembershipStatus, System};
 use rcon_proto::v1::{self, read_cluster_request::Query};
 use rcon_rpc::{
     Channel,

@@ -1,6 +1,6 @@
 //! The Docker Engine API, on unix sockets.
 //!
-//! In: HTTP requests of Docker's clients. Out: calls to [`rcon_agent::Operations`] and to the cluster's control API, and their results
+//! In: HTTP requests of Docker's clients. Out: calls to [`rcon_operations::Operations`] and to the cluster's control API, and their results
 //! in Docker's shapes. Conversions are pure functions of `rcon-compat`; this crate routes, streams and chooses status codes.
 
 mod api;

@@ -32,7 +32,7 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt, stream};
 use node::{Cluster, Node};
-use rcon_agent::host::Facts;
+use rcon_membership::host::Facts;
 use serde_json::json;
 use tokio::{
     io::{AsyncBufReadExt, BufReader, stdin},

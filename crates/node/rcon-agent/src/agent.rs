@@ -6,17 +6,70 @@ use std::{
     sync::Arc,
 };
 
+use rcon_diagnostics::{
+    denials::{Collector, DenialsService},
+    doctor::{DiagnosisParts, DiagnosisService, DoctorService},
+    figures::{self, Figures},
+    health::Health,
+    limits,
+    paths::PathReporter,
+    sample::Sampler,
+};
 use rcon_engine::Engine;
 use rcon_identity::IdentityStore;
 use rcon_image::Transfers;
 use rcon_logdriver::LogForwarder;
+use rcon_membership::{
+    cluster_side::ClusterSide,
+    control::Control,
+    host::{Attributes, Facts},
+    members::Members,
+    membership::Membership,
+    parts::Parts,
+    recall::RecallService,
+    service_volumes::ServiceVolumes,
+    volume_inventory::VolumeInventory,
+};
 use rcon_net::{Capabilities, HostNet};
+use rcon_networking::{
+    attachments::Attachments,
+    cni::Plugs,
+    helpers::Supervisor,
+    ingress::Ingress,
+    lingering::Lingering,
+    local::{BridgeMtu, LocalNetworks},
+    names::NameServer,
+    networking::{Networking, NetworkingParts},
+    plugin::Journal,
+    policies::{self, PolicyCache},
+    ports::Ports,
+    reconcile::{Pass, Reconciler, TunnelWish},
+    relays::{PathsControl, RelayHelpers},
+    tunnel_watch::TunnelWatch,
+};
+use rcon_operations::{
+    BuildParts, BuildSettings, Builds, Containers, HostNetworks, ImageCollection, Images, Networks, Operations, SetLogFilter, System,
+    Volumes, backups::Backups, caretaker::Caretaker, starter::Starter,
+};
+use rcon_peers::{
+    blobs::{BlobsService, ClusterImages, ImageCopies},
+    client::Peers,
+    recall, reverse,
+    volumes::ClusterVolumes,
+};
 use rcon_rpc::{
     Routes,
     v1::{
         denial_tally_server::DenialTallyServer, denials_server::DenialsServer, diagnosis_server::DiagnosisServer,
         doctor_server::DoctorServer,
     },
+};
+use rcon_session::{
+    events::{EventLog, follow_cluster},
+    file,
+    ledger::Ledger,
+    reports::Statuses,
+    withdrawals::{Scope, Withdrawal, Withdrawals},
 };
 use rcon_spawn::BoxFuture;
 use rcon_types::{ContainerId, Failure, FailureKind, Revision};
@@ -26,53 +79,6 @@ use tracing::error;
 
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
-    cluster::{
-        cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService,
-        service_volumes::ServiceVolumes, volume_inventory::VolumeInventory,
-    },
-    events::{EventLog, follow_cluster},
-    file,
-    host::{Attributes, Facts},
-    limits,
-    network::{
-        attachments::Attachments,
-        cni::Plugs,
-        helpers::Supervisor,
-        ingress::Ingress,
-        lingering::Lingering,
-        local::{BridgeMtu, LocalNetworks},
-        names::NameServer,
-        networking::{Networking, NetworkingParts},
-        plugin::Journal,
-        policies::{self, PolicyCache},
-        ports::Ports,
-        reconcile::{Pass, Reconciler, TunnelWish},
-        relays::{PathsControl, RelayHelpers},
-        tunnel_watch::TunnelWatch,
-    },
-    observe::{
-        denials::{Collector, DenialsService},
-        doctor::{DiagnosisParts, DiagnosisService, DoctorService},
-        figures::{self, Figures},
-        health::Health,
-        paths::PathReporter,
-        sample::Sampler,
-    },
-    operations::{
-        BuildParts, BuildSettings, Builds, Containers, HostNetworks, ImageCollection, Images, Networks, Operations, SetLogFilter, System,
-        Volumes, backups::Backups, caretaker::Caretaker, starter::Starter,
-    },
-    peers::{
-        blobs::{BlobsService, ClusterImages, ImageCopies},
-        client::Peers,
-        recall, reverse,
-        volumes::ClusterVolumes,
-    },
-    session::{
-        ledger::Ledger,
-        reports::Statuses,
-        withdrawals::{Scope, Withdrawal, Withdrawals},
-    },
     standby,
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
@@ -242,7 +248,7 @@ impl Agent {
     /// The health check of the proxy for routes fails from now on.
     pub async fn withdraw_tasks(&self) -> Withdrawal {
         let withdrawal = self.membership.withdrawals().request(Scope::Node);
-        tokio::join!(self.ingress.announce_host_shutdown(), withdrawal.wait(limits::STOP_DRAIN));
+        tokio::join!(self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
         withdrawal
     }
 

@@ -1,6 +1,6 @@
 //! The decisions of an image build: [`syntax`] reads a Dockerfile, and the [`Planner`] turns it into a [`graph`] of steps with cache keys.
 //!
-//! Pure: text and messages in, text and messages out. `rcon-agent` runs the steps.
+//! Pure: text and messages in, text and messages out. `rcon-operations` runs the steps.
 
 pub mod cache;
 mod configuration;

@@ -191,7 +191,7 @@ fn holder(protocol: Protocol, port: u16) -> Holder {
     };
     match bound {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            rcon_agent::holder_of_port(protocol, port).map_or(Holder::Kernel, Holder::Process)
+            rcon_networking::ports::holder_of_port(protocol, port).map_or(Holder::Kernel, Holder::Process)
         }
         _ => Holder::Nobody,
     }

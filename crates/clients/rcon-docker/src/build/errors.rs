@@ -1,8 +1,8 @@
 //! The failures of a build, with the codes and the wording of Docker's classic builder.
 
 use axum::http::StatusCode;
-use rcon_agent::operations::{BuildFailure, BuildFailureCause as Cause, Builds};
 use rcon_compat::image::api::error_line;
+use rcon_operations::{BuildFailure, BuildFailureCause as Cause, Builds};
 use rcon_types::Failure;
 use serde_json::{Value, json};
 

@@ -7,11 +7,11 @@ use axum::{
     response::IntoResponse,
 };
 use futures::TryStreamExt;
-use rcon_agent::operations::FileOwner;
 use rcon_compat::{
     container::api::{archive_name, commit_changes, path_stat, write_refusal},
     image::api::join_reference,
 };
+use rcon_operations::FileOwner;
 use rcon_proto::v1::{self, FileChangeKind, FileKind};
 use serde_json::{Value, json};
 

@@ -6,8 +6,8 @@ use axum::{
     response::IntoResponse,
 };
 use futures::{FutureExt, stream};
-use rcon_agent::operations::WaitCondition;
 use rcon_compat::container::{api::check_signal, is_up};
+use rcon_operations::WaitCondition;
 use rcon_proto::v1::{self, ContainerState};
 use rcon_types::{Failure, FailureKind};
 use serde_json::json;

@@ -4,8 +4,8 @@ use std::{future::ready, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use futures::{Sink, SinkExt, Stream, StreamExt, stream::BoxStream};
-use rcon_agent::operations::Messages;
 use rcon_compat::container::detach_keys::{self, DetachKeys, Watcher};
+use rcon_operations::Messages;
 use rcon_proto::v1::{self, stream_down::Down, stream_up::Up};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;

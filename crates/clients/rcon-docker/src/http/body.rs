@@ -9,7 +9,7 @@ use axum::{
 };
 use futures::StreamExt;
 use hyper::body::Body as _;
-use rcon_agent::operations::Upload;
+use rcon_operations::Upload;
 use rcon_types::go_json;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

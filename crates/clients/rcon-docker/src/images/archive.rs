@@ -4,8 +4,8 @@ use std::future::ready;
 
 use axum::{body::Body, http::uri::Authority};
 use futures::{StreamExt, stream};
-use rcon_agent::operations::Upload;
 use rcon_compat::image::api as docker;
+use rcon_operations::Upload;
 use rcon_proto::v1;
 
 use super::{Call, find, lacks_platform, parse_name};

@@ -12,8 +12,8 @@ use axum::{
     http::{HeaderMap, Method},
     routing::{any, get, post},
 };
-use rcon_agent::operations::Images;
 use rcon_compat::image::api::{AuthConfig, Name, platform_text};
+use rcon_operations::Images;
 use rcon_proto::v1;
 use rcon_types::{
     FailureKind,

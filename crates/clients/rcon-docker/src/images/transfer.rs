@@ -5,8 +5,8 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use rcon_agent::operations::Messages;
 use rcon_compat::image::api::{self as docker, Name, PullProgress};
+use rcon_operations::Messages;
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, failure::untyped};
 

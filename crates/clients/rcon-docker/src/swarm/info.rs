@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rcon_agent::operations::MembershipStatus;
 use rcon_compat::swarm::cluster_document;
+use rcon_operations::MembershipStatus;
 use rcon_proto::v1;
 use serde_json::{Value, json};
 use tokio::time::timeout;

@@ -1,8 +1,8 @@
 //! Creating, joining, leaving and unlocking a swarm.
 
 use axum::{extract::State, http::StatusCode};
-use rcon_agent::operations::MembershipStatus;
 use rcon_compat::swarm::{InitRequest, JoinRequest, UnlockRequest};
+use rcon_operations::MembershipStatus;
 use rcon_proto::v1;
 use rcon_rules::text::id_text;
 use rcon_types::{Role, id::NodeKind};

@@ -12,11 +12,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rcon_agent::{
-    operations::{TaskContainer, TaskRun},
-    tasks::{Action, Assigned, Assignment, Footprint, Observed, Occupant, Sockets, Started, never_started, of_failure, step},
-};
+use rcon_agent::tasks::{Action, Assigned, Assignment, Footprint, Observed, Occupant, Sockets, Started, never_started, of_failure, step};
 use rcon_engine::{Exit, Health, HealthStatus};
+use rcon_operations::{TaskContainer, TaskRun};
 use rcon_proto::v1::{self, TaskState};
 use rcon_state::{Claimed, State};
 use rcon_types::{Failure, FailureKind};

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use rcon_agent::session::reports::Statuses;
 use rcon_proto::v1::{self, TaskState};
+use rcon_session::reports::Statuses;
 use rcon_types::{Revision, TaskId};
 use tokio::{
     sync::watch,

@@ -2,20 +2,20 @@
 
 use std::{net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 
-use rcon_agent::{
-    LocalManager,
-    host::Facts,
-    ledger::Ledger,
-    link::ManagerLink,
-    session::{Session, reports::Statuses},
-};
 use rcon_identity::{CertificateChain, Identity, JoinToken, Membership, NodeKey, RootBundle, WireGuardKey};
+use rcon_membership::host::Facts;
 use rcon_proto::{
     Message, convert,
     heartbeat::Interval,
     v1::{self, session_down::Down},
 };
 use rcon_rpc::{Channel, connect_joining, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient};
+use rcon_session::{
+    Session,
+    ledger::Ledger,
+    link::{LocalManager, ManagerLink},
+    reports::Statuses,
+};
 use rcon_types::{ContainerId, EndpointId, FailureKind, Mtu, Revision, TaskId};
 use tokio::{
     sync::watch,

@@ -2,6 +2,9 @@
 
 use futures::{StreamExt, stream};
 use rcon_backup::BackupName;
+use rcon_membership::members;
+use rcon_operations::backups::Backups;
+use rcon_peers::client::Peers;
 use rcon_proto::{Bytes, backups, v1};
 use rcon_rpc::{
     failure_to_status,
@@ -11,7 +14,7 @@ use rcon_rpc::{
 use rcon_types::{Failure, NodeId};
 
 use super::wire::{Replies, Reply, reply};
-use crate::{cluster::members, limits, operations::backups::Backups, peers::client::Peers};
+use crate::limits;
 
 /// The backups of this node.
 pub struct BackupsService(pub Backups);

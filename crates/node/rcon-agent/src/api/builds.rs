@@ -3,6 +3,7 @@
 use std::future::ready;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use rcon_operations::{Session, Source};
 use rcon_proto::v1::{self, build_request::Part};
 use rcon_rpc::{
     batches,
@@ -13,13 +14,12 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::wire::{Replies, Reply, incoming, missing_head, reply_stream};
-use crate::operations::{self, Session, Source};
 
 /// Requests to the client that may wait.
 const REQUESTS: usize = 4;
 
 /// Image builds on this host over gRPC.
-pub struct BuildsService(pub operations::Builds);
+pub struct BuildsService(pub rcon_operations::Builds);
 
 impl BuildsHandler for BuildsService {
     type BuildSessionStream = Replies<v1::BuildUpdate>;

@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, incoming, missing_head, reply, reply_stream};
-use crate::operations;
 
 /// Containers of this host over gRPC.
-pub struct ContainersService(pub operations::Containers);
+pub struct ContainersService(pub rcon_operations::Containers);
 
 impl ContainersHandler for ContainersService {
     async fn create(&self, request: Request<v1::CreateContainerRequest>) -> Reply<v1::CreateContainerResponse> {

@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply, reply_stream};
-use crate::operations;
 
 /// Files of this host's containers over gRPC.
-pub struct FilesService(pub operations::Containers);
+pub struct FilesService(pub rcon_operations::Containers);
 
 impl FilesHandler for FilesService {
     async fn stat(&self, request: Request<v1::FilePath>) -> Reply<v1::FileView> {

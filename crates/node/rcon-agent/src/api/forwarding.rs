@@ -7,6 +7,8 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use rcon_membership::members;
+use rcon_peers::{client::Peers, volumes};
 use rcon_rpc::{
     channel::NODE_HEADER,
     failure_to_status,
@@ -25,10 +27,6 @@ use rcon_rpc::{
 use rcon_types::Failure;
 
 use super::remote::PRIVILEGE;
-use crate::{
-    cluster::members,
-    peers::{client::Peers, volumes},
-};
 
 /// Methods whose streams may stall for long. Each gets a connection of its own, so that it blocks no other call.
 const LONG_STREAMS: [&str; 8] = ["BuildSession", "Attach", "Exec", "Logs", "Read", "Write", "Export", "Import"];

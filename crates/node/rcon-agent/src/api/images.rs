@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, missing_head, reply, reply_stream, upload};
-use crate::operations;
 
 /// Images of this host over gRPC.
-pub struct ImagesService(pub operations::Images);
+pub struct ImagesService(pub rcon_operations::Images);
 
 impl ImagesHandler for ImagesService {
     async fn import(&self, request: Request<Streaming<v1::ImportRequest>>) -> Reply<v1::ImportResponse> {

@@ -20,6 +20,10 @@ mod wire;
 
 use std::sync::Arc;
 
+use rcon_diagnostics::{doctor::ThroughputService, sample::Sampler};
+use rcon_membership::membership::Membership;
+use rcon_operations::Operations;
+use rcon_peers::client::Peers;
 use rcon_rpc::{
     Routes,
     v1::{
@@ -36,12 +40,6 @@ pub use remote::NodeContainersService;
 pub use standby::StandbyService;
 
 use self::forwarding::Forwarding;
-use crate::{
-    cluster::membership::Membership,
-    observe::{doctor::ThroughputService, sample::Sampler},
-    operations::Operations,
-    peers::client::Peers,
-};
 
 /// The services of the local socket.
 pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {

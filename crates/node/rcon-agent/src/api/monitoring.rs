@@ -1,10 +1,10 @@
 //! The service `Monitoring`.
 
+use rcon_diagnostics::sample::Sampler;
 use rcon_proto::v1;
 use rcon_rpc::{batches, tonic::Request, v1::monitoring_server::MonitoringHandler};
 
 use super::wire::{Replies, Reply};
-use crate::observe::sample::Sampler;
 
 /// The load and health of this host over gRPC.
 pub struct MonitoringService(pub Sampler);

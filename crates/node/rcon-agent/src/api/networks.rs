@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, reply, reply_stream};
-use crate::operations;
 
 /// Networks over gRPC.
-pub struct NetworksService(pub operations::Networks);
+pub struct NetworksService(pub rcon_operations::Networks);
 
 impl NetworksHandler for NetworksService {
     type ListStream = Replies<v1::ListHostNetworksResponse>;

@@ -1,10 +1,10 @@
 //! The service `NodePrune`.
 
+use rcon_operations::Operations;
 use rcon_proto::v1;
 use rcon_rpc::{batches, tonic::Request, v1::node_prune_server::NodePruneHandler};
 
 use super::wire::{Replies, Reply, reply};
-use crate::operations::Operations;
 
 /// The prunes of `Volumes` and `HostNetworks`, in a service that managers forward.
 pub struct NodePruneService(pub Operations);

@@ -2,16 +2,18 @@
 
 use std::sync::{Arc, OnceLock};
 
+use rcon_membership::members::Members;
+use rcon_peers::volumes::PRIVILEGE;
 use rcon_proto::v1;
 use rcon_rpc::{
     failure_to_status,
     tonic::{Request, Response, Status, Streaming},
     v1::{node_volumes_server::NodeVolumesHandler, volumes_server::Volumes},
 };
+use rcon_session::ledger::Ledger;
 use rcon_types::{Failure, FailureKind};
 
 use super::{standby::StandbyService, volumes::VolumesService, wire::reply};
-use crate::{cluster::members::Members, operations, peers::volumes::PRIVILEGE, session::ledger::Ledger};
 
 /// This node's volumes for managers. It answers once the agent has given it the parts.
 #[derive(Clone, Default)]
@@ -30,7 +32,7 @@ struct Parts {
 
 impl NodeVolumesService {
     /// Gives it something to tell.
-    pub fn fill(&self, volumes: operations::Volumes, members: Members, ledger: Arc<Ledger>) {
+    pub fn fill(&self, volumes: rcon_operations::Volumes, members: Members, ledger: Arc<Ledger>) {
         let volumes = volumes.ignoring_finished_tasks(ledger.clone());
         // There is one agent a process.
         let _ = self.parts.set(Parts { volumes: VolumesService(volumes), members, ledger });

@@ -12,10 +12,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::debug;
 
 use super::wire::{Replies, Reply, missing_head, reply};
-use crate::operations;
 
 /// Connections to the containers of this host over gRPC.
-pub struct PortForwardService(pub operations::Containers);
+pub struct PortForwardService(pub rcon_operations::Containers);
 
 impl PortForwardHandler for PortForwardService {
     async fn check(&self, request: Request<v1::CheckForwardRequest>) -> Reply<v1::CheckForwardResponse> {

@@ -8,6 +8,9 @@ use std::{
 
 use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
 use rcon_backup::BackupName;
+use rcon_diagnostics::{doctor::ThroughputService, sample::Sampler};
+use rcon_operations::{Operations, Origin};
+use rcon_peers::{client::Peers, proxy::Proxy, reverse::Offers};
 use rcon_proto::v1::{ConnectionData, OfferRequest, WatchOfferRequests};
 use rcon_rpc::{
     Caller, Named, Routes,
@@ -38,18 +41,13 @@ use rcon_rpc::{
         throughput_server::ThroughputServer,
     },
 };
+use rcon_session::ledger::Ledger;
 use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tracing::info;
 
 use super::{
     backups::BackupsService, builds::BuildsService, containers::ContainersService, files::FilesService, images::ImagesService,
     monitoring::MonitoringService, node_prune::NodePruneService, port_forward::PortForwardService, system::SystemService,
-};
-use crate::{
-    observe::{doctor::ThroughputService, sample::Sampler},
-    operations::{Operations, Origin},
-    peers::{client::Peers, proxy::Proxy, reverse::Offers},
-    session::ledger::Ledger,
 };
 
 /// What only managers may do, for error messages.

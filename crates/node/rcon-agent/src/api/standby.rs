@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use rcon_membership::members::Members;
 use rcon_proto::v1::{self, standby_piece::Part};
 use rcon_rpc::{
     failure_to_status,
@@ -11,7 +12,7 @@ use rcon_rpc::{
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::wire::{Reply, confirmed_upload, missing_head, reply};
-use crate::{cluster::members::Members, standby::Receiver};
+use crate::standby::Receiver;
 
 /// Receives snapshots from other nodes. It answers once the agent has given it the parts.
 #[derive(Clone, Default)]

@@ -2,6 +2,8 @@
 
 use std::{pin::Pin, sync::Arc};
 
+use rcon_membership::membership::Membership;
+use rcon_operations::Volumes;
 use rcon_proto::{
     Bytes,
     v1::{self, swarm_restore_request::Part},
@@ -15,7 +17,7 @@ use rcon_rpc::{
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::Stream;
 
-use crate::{cluster::membership::Membership, limits, operations::Volumes};
+use crate::limits;
 
 /// Bytes of a backup in one message.
 const PIECE_BYTES: usize = 256 * 1024;

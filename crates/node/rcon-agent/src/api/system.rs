@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, reply, reply_stream};
-use crate::operations;
 
 /// The host as a whole over gRPC.
-pub struct SystemService(pub operations::System);
+pub struct SystemService(pub rcon_operations::System);
 
 impl SystemHandler for SystemService {
     async fn info(&self, _: Request<v1::InfoRequest>) -> Reply<v1::InfoResponse> {

@@ -9,10 +9,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply, reply_stream};
-use crate::operations;
 
 /// Volumes over gRPC.
-pub struct VolumesService(pub operations::Volumes);
+pub struct VolumesService(pub rcon_operations::Volumes);
 
 impl VolumesHandler for VolumesService {
     async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Reply<v1::VolumeView> {

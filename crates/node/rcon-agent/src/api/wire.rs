@@ -6,14 +6,13 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
+use rcon_operations::{Messages, Upload};
 use rcon_proto::Bytes;
 use rcon_rpc::{
     failure_to_status, status_to_failure,
     tonic::{Response, Status, Streaming},
 };
 use rcon_types::{Failure, FailureKind};
-
-use crate::operations::{Messages, Upload};
 
 /// What a handler returns.
 pub type Reply<T> = Result<Response<T>, Status>;

@@ -12,10 +12,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use rcon_engine::Engine;
+use rcon_membership::volume_inventory::VolumeInventory;
+use rcon_operations::Volumes;
+use rcon_peers::client::Peers;
+use rcon_session::ledger::Ledger;
 
 pub(crate) use self::receiver::Receiver;
 use self::worker::Worker;
-use crate::{cluster::volume_inventory::VolumeInventory, operations::Volumes, peers::client::Peers, session::ledger::Ledger};
 
 /// Follows the managers' orders, for ever.
 pub(crate) async fn run(engine: Engine, ledger: Arc<Ledger>, peers: Peers, volumes: Volumes, inventory: VolumeInventory) {

@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use rcon_engine::{Engine, IncomingSnapshot, ReplicaInfo};
+use rcon_operations::{Upload, with_queue};
 use rcon_proto::v1::{self, ReplicaAction};
+use rcon_session::{ledger::Ledger, replica_orders::Progress};
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::wire;
-use crate::{
-    operations::{Upload, with_queue},
-    session::{ledger::Ledger, replica_orders::Progress},
-};
 
 /// Stores the snapshots of the images whose standby this node is.
 pub(crate) struct Receiver {

@@ -3,22 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_engine::{Engine, ReplicaInfo};
+use rcon_membership::members::Members;
 use rcon_proto::{
     replication::{MAX_ERROR_BYTES, MAX_REPLICAS},
     v1::{self, ReplicaAction},
+};
+use rcon_session::{
+    ledger::{Ledger, Validity},
+    limits::REPLICA_POLL,
+    replica_orders::Progress,
 };
 use tokio::time::sleep;
 use tracing::debug;
 
 use super::wire;
-use crate::{
-    cluster::members::Members,
-    limits::REPLICA_POLL,
-    session::{
-        ledger::{Ledger, Validity},
-        replica_orders::Progress,
-    },
-};
 
 pub(super) async fn run(engine: &Engine, ledger: &Ledger, members: &Members) {
     let orders = ledger.replica_orders();
@@ -105,10 +103,10 @@ fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progre
 
 #[cfg(test)]
 mod tests {
+    use rcon_session::replica_orders::ReplicaOrders;
     use rcon_types::{Failure, FailureKind};
 
     use super::*;
-    use crate::session::replica_orders::ReplicaOrders;
 
     #[test]
     fn a_first_copy_that_makes_progress_reports_no_error() {

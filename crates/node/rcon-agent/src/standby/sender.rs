@@ -1,15 +1,17 @@
 //! The primary's side of the stream.
 
 use rcon_engine::{ArchiveOutput, Engine, ReplicaSnapshot};
+use rcon_membership::members::Member;
+use rcon_peers::client::Peers;
 use rcon_proto::v1::{self, standby_piece::Part};
 use rcon_rpc::{Channel, status_to_failure, tonic::Request, v1::standby_client::StandbyClient};
+use rcon_session::replica_orders::ReplicaOrders;
 use rcon_types::{Failure, FailureKind, VolumeName};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use super::wire;
-use crate::{cluster::members::Member, peers::client::Peers, session::replica_orders::ReplicaOrders};
 
 /// Pieces that may wait for the connection.
 const PIECES: usize = 8;

@@ -3,19 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use rcon_engine::{Engine, ReplicaInfo};
+use rcon_membership::volume_inventory::VolumeInventory;
+use rcon_operations::Volumes;
+use rcon_peers::client::Peers;
 use rcon_proto::v1::{self, ReplicaAction};
+use rcon_session::{ledger::Ledger, limits::REPLICA_POLL, replica_orders::Progress};
 use rcon_types::{Backoff, Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::{sender::Sender, wire};
-use crate::{
-    cluster::volume_inventory::VolumeInventory,
-    limits::{REPLICA_LONG_RETRY, REPLICA_PATIENCE, REPLICA_POLL, REPLICA_RETRY},
-    operations::Volumes,
-    peers::client::Peers,
-    session::{ledger::Ledger, replica_orders::Progress},
-};
+use crate::limits::{REPLICA_LONG_RETRY, REPLICA_PATIENCE, REPLICA_RETRY};
 
 pub(super) struct Worker {
     pub(super) engine: Engine,

@@ -6,13 +6,16 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
+use rcon_membership::membership::Membership;
+use rcon_operations::Operations;
 use rcon_proto::{convert::id_bytes, v1};
+use rcon_session::ledger::Ledger;
 use rcon_types::{Failure, FailureKind, MutexExt, TaskId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tracing::warn;
 
 use super::{markers::StartMarkers, occupancy::Occupancy, secret_files::SecretFiles};
-use crate::{cluster::membership::Membership, limits, operations::Operations, session::ledger::Ledger};
+use crate::limits;
 
 /// What the node keeps of tasks beside their containers.
 pub struct TaskFiles {

@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rcon_operations::TaskContainer;
 use rcon_proto::v1::{self, TaskStatus};
 use rcon_types::Failure;
 
 use super::{markers::Started, sockets::Sockets};
-use crate::operations::TaskContainer;
 
 /// What the ledger says of a task.
 #[derive(Debug, Clone, PartialEq)]

@@ -9,9 +9,8 @@ use std::{
     path::PathBuf,
 };
 
+use rcon_session::file;
 use rcon_types::TaskId;
-
-use crate::file;
 
 /// Whether a task was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Runs the tasks that the managers have assigned to this node.
 //!
-//! In: the ledger, and the state of containers. Out: calls of [`Operations`](crate::Operations), and statuses for the session. The
+//! In: the ledger, and the state of containers. Out: calls of [`Operations`](rcon_operations::Operations), and statuses for the session. The
 //! [`Runner`] keeps one worker for each task; a worker observes, calls the pure [`step`](step::step), and executes the action.
 //!
 //! A status is derived from the container each time, so a new process continues where the last one ended. Only the fact that a task was

@@ -5,10 +5,10 @@ use std::{
     sync::Mutex,
 };
 
+use rcon_operations::Volumes;
 use rcon_types::{MutexExt, TaskId};
 
 use super::slots::{Footprint, Occupant};
-use crate::operations::Volumes;
 
 /// Shared by all workers.
 #[derive(Default)]

@@ -1,10 +1,9 @@
 //! The container that a task asks for. Pure.
 
+use rcon_operations::SERVICE_NAME_LABEL;
 use rcon_proto::v1;
 use rcon_rules::task_template::{self, TaskContext};
 use rcon_types::{Failure, FailureKind, NetworkId, device::DeviceRequest};
-
-use crate::operations::SERVICE_NAME_LABEL;
 
 /// Makes IPv4 sockets send without the DF flag, unless they ask for it. With 3, unlike 1, an ICMP error does not drop a path's MTU to the
 /// minimum (`Documentation/networking/ip-sysctl.rst`).

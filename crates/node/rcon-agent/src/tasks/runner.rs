@@ -6,7 +6,13 @@ use std::{
 };
 
 use futures::StreamExt;
+use rcon_membership::membership::Membership;
+use rcon_operations::Operations;
 use rcon_proto::{Bytes, v1};
+use rcon_session::{
+    ledger::{Ledger, Validity},
+    reports::Statuses,
+};
 use rcon_types::{ServiceId, TaskId};
 use tokio::{
     sync::watch,
@@ -19,14 +25,6 @@ use super::{
     inputs::{Assigned, Assignment},
     slots::is_leaving,
     worker::Worker,
-};
-use crate::{
-    cluster::membership::Membership,
-    operations::Operations,
-    session::{
-        ledger::{Ledger, Validity},
-        reports::Statuses,
-    },
 };
 
 /// Runs this node's tasks. Dropping it leaves their containers as they are.

@@ -5,6 +5,7 @@
 use std::io;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use rcon_membership::limits;
 use rcon_proto::{Bytes, convert::id_bytes, v1};
 use rcon_rules::{
     secret::template::Sources,
@@ -19,7 +20,6 @@ use super::{
     inputs::Assigned,
     secret_files::{File, SecretFiles},
 };
-use crate::limits;
 
 /// How many secrets of one task are fetched at the same time.
 const FETCHES: usize = 4;

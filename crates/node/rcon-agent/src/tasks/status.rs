@@ -2,13 +2,14 @@
 
 use rcon_engine::{Exit, Health, HealthStatus};
 use rcon_netplan::PublishedPort;
+use rcon_operations::TaskContainer;
 use rcon_proto::{
     convert,
     v1::{self, TaskState, TaskStatus},
 };
 use rcon_types::Failure;
 
-use crate::{limits::STATUS_TEXT_BYTES, operations::TaskContainer};
+use crate::limits::STATUS_TEXT_BYTES;
 
 /// A state without details.
 pub fn plain(state: TaskState) -> TaskStatus {

@@ -6,7 +6,9 @@ mod tests;
 use std::time::Duration;
 
 use rcon_engine::Exit;
+use rcon_operations::{TaskContainer, TaskRun};
 use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_session::{limits::WITHDRAWAL, withdrawals::Traffic};
 use rcon_types::cluster::HOST_DOWN;
 
 use super::{
@@ -16,11 +18,7 @@ use super::{
     restart::{EndedRun, local_restart_delay},
     status, traffic,
 };
-use crate::{
-    limits::{QUIET_POLL, SLOT_POLL, SOCKET_POLL, WITHDRAWAL},
-    operations::{TaskContainer, TaskRun},
-    session::withdrawals::Traffic,
-};
+use crate::limits::{QUIET_POLL, SLOT_POLL, SOCKET_POLL};
 
 /// How often a container without a record is looked at.
 const UNRECORDED_POLL: Duration = Duration::from_secs(1);

@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
+use rcon_session::{limits::WITHDRAWAL, withdrawals::Traffic};
+
 use super::{
     inputs::{Assigned, Observed},
     status,
 };
-use crate::{
-    limits::{REQUEST_DRAIN, REQUESTED_DRAIN, WITHDRAWAL},
-    session::withdrawals::Traffic,
-};
+use crate::limits::{REQUEST_DRAIN, REQUESTED_DRAIN};
 
 /// Whether the node takes the task out of service on its own account.
 pub fn is_withdrawing(observed: &Observed) -> bool {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use rcon_membership::limits;
+use rcon_operations::TaskRun;
 use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_session::reports::Statuses;
 use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::{
     sync::watch,
@@ -22,7 +25,6 @@ use super::{
     step::{Action, Step, step},
     traffic,
 };
-use crate::{limits, operations::TaskRun, session::reports::Statuses};
 
 /// Runs one task, from its assignment to the removal of its container.
 pub struct Worker {

@@ -8,7 +8,7 @@ use crate::{
     report::{ExitCode, Outcome},
 };
 
-/// Example: rconctl system log-filter rcon_agent=debug,info
+/// Example: rconctl system log-filter rcon_networking=debug,info
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// error, warn, info, debug or trace, also for one module as MODULE=LEVEL; the default if none is given
