@@ -1,6 +1,8 @@
 //! Who may use whom: the table of the design as data, held against what Cargo says; and the shape of the files.
 
 mod agent;
+mod folders;
+mod formats;
 mod mechanisms;
 mod modules;
 mod planner;
@@ -9,6 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use regex::Regex;
 use serde_json::Value;
 
 /// Each crate, and which of ours it may use. `*` means all of them.
@@ -276,6 +279,9 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["granit-parser"], &["rcon-compose"]),
     (&["serde-saphyr"], &["rcon-cdi"]),
     (&["indicatif"], &["rconctl"]),
+    (&["unicode-width"], &["rconctl"]),
+    (&["encoding_rs"], &["rcon-types"]),
+    (&["croner", "jiff"], &["rcon-planner"]),
     // Its users are compiled again after every commit.
     (&["rcon-version"], &["rcond", "rconctl", "rcon-shim"]),
 ];
@@ -424,6 +430,19 @@ fn sources() -> Vec<(PathBuf, String)> {
         }
     }
     found
+}
+
+/// The sources of the shipped programs, each without its module of tests.
+fn product_sources() -> Vec<(PathBuf, String)> {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let development = Regex::new(r"^crates/tools/|/examples/|tests(/|\.rs$)").unwrap();
+    let mut sources = sources();
+    sources.retain(|(path, _)| !development.is_match(&path.strip_prefix(repository).unwrap().to_string_lossy()));
+    assert!(sources.len() > 500, "only {} files were found", sources.len());
+    for (_, text) in &mut sources {
+        text.truncate(text.find("mod tests {").unwrap_or(text.len()));
+    }
+    sources
 }
 
 /// Asks cargo as a person would, whatever the settings of the cargo that runs this test.

@@ -36,17 +36,12 @@ const MECHANISMS: &[Mechanism] = &[
 
 #[test]
 fn backoff_locking_and_file_replacement_have_no_second_implementation() {
-    let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let development = Regex::new(r"^crates/tools/|/examples/|tests(/|\.rs$)").unwrap();
-    let mut sources = super::sources();
-    sources.retain(|(path, _)| !development.is_match(&path.strip_prefix(repository).unwrap().to_string_lossy()));
-    assert!(sources.len() > 500, "only {} files were found", sources.len());
+    let sources = super::product_sources();
     let mut copies = Vec::new();
     for mechanism in MECHANISMS {
         let pattern = Regex::new(mechanism.pattern).unwrap();
         assert!(mechanism.examples.iter().all(|example| pattern.is_match(example)), "{}", mechanism.name);
-        for (path, text) in sources.iter().filter(|(path, _)| !mechanism.allowed.iter().any(|end| path.ends_with(end))) {
-            let code = text.split("mod tests {").next().unwrap();
+        for (path, code) in sources.iter().filter(|(path, _)| !mechanism.allowed.iter().any(|end| path.ends_with(end))) {
             let lines = pattern.find_iter(code).map(|found| code[..found.end()].lines().count());
             copies.extend(lines.map(|line| format!("{}:{line}: use {}", path.display(), mechanism.name)));
         }

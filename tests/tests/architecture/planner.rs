@@ -4,14 +4,14 @@ use super::modules::{imports, upward};
 
 /// The top-level modules, highest layer first.
 const LAYERS: &[&[&str]] = &[
-    &["pending", "planner", "validate", "view"],
+    &["build_nodes", "pending", "planner", "validate", "view"],
     &["dependencies"],
     &["counts"],
     &["orchestrator"],
-    // Volumes restrict placement, and the commands for volumes use the scheduler's filters.
-    &["batch", "scheduler", "volumes"],
+    // Volumes restrict placement, and the commands for volumes use the scheduler's filters. The same holds for outdated nodes.
+    &["batch", "outdated", "scheduler", "volumes"],
     &["ingress", "policy", "status"],
-    &["build_nodes", "spec"],
+    &["spec"],
     &["constraint"],
     &["cron", "pending_detail", "platform", "route_exposure", "timers"],
 ];
