@@ -3,7 +3,6 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-pub use rcon_types::registry::registry_host;
 use rcon_types::{Backoff, EndpointId, NetworkId, NodeId, TaskId};
 
 use crate::v1::{self, TaskState};

@@ -23,43 +23,15 @@ pub struct Options {
 /// Why the process could not start or go on.
 #[derive(Debug, Error)]
 pub enum PathsError {
-    /// The control socket could not be created.
-    #[error("could not listen on `{}`", path.display())]
-    Listen {
-        /// The socket's file.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
-    /// The running process did not hand over, and goes on.
-    #[error("could not take over from the process at `{}`", path.display())]
-    TakeOver {
-        /// The socket's file.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
-    /// Privileges could not be dropped, or a runtime not be started.
-    #[error("could not set up the process")]
-    Process(#[source] io::Error),
+    /// It could not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
     /// The broker could not start, has ended, or does not fit the tables.
     #[error("could not use `rcond paths-broker`")]
     Broker(#[source] io::Error),
     /// The thread that forwards packets could not start, or has failed.
     #[error("could not forward packets between WireGuard and the relays")]
     Forward(#[source] io::Error),
-}
-
-impl From<StartError> for PathsError {
-    fn from(error: StartError) -> Self {
-        match error {
-            StartError::Listen { path, source } => Self::Listen { path, source },
-            StartError::TakeOver { path, source } => Self::TakeOver { path, source },
-            StartError::Process(source) => Self::Process(source),
-        }
-    }
 }
 
 /// Serves until `shutdown` completes, a [`Request::Stop`] arrives, or a successor has taken over. Must run in a tokio runtime in the
@@ -70,13 +42,13 @@ impl From<StartError> for PathsError {
 pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) -> Result<(), PathsError> {
     let broker = Broker::on_thread().map_err(PathsError::Broker)?;
     let started = tokio::task::spawn_blocking(move || start(&options, broker, None)).await;
-    serve(started.map_err(|error| PathsError::Process(error.into()))??, shutdown).await
+    serve(started.map_err(|error| StartError::Process(error.into()))??, shutdown).await
 }
 
 /// [`run`], as `nobody` with a child process for what needs privileges. Call it in an `rcond` that has no other thread.
 pub fn run_confined(options: &Options, shutdown: impl Future<Output = ()>) -> Result<(), PathsError> {
     let (broker, allowed) = (Broker::spawn().map_err(PathsError::Broker)?, Allowed { connect: true, ..Allowed::default() });
-    rcon_helper::runtime().map_err(PathsError::Process)?.block_on(async { serve(start(options, broker, Some(allowed))?, shutdown).await })
+    rcon_helper::runtime().map_err(StartError::Process)?.block_on(async { serve(start(options, broker, Some(allowed))?, shutdown).await })
 }
 
 fn start(options: &Options, broker: Broker, allowed: Option<Allowed<'_>>) -> Result<(Driver, Requests<Request>), StartError> {

@@ -9,12 +9,9 @@ use rcon_compat::{
     policy,
     swarm::{Converted, ServiceSpec, service_document},
 };
-use rcon_proto::{
-    services::registry_host,
-    v1::{self, read_cluster_request::Query as Read},
-};
+use rcon_proto::v1::{self, read_cluster_request::Query as Read};
 use rcon_rules::text::id_text;
-use rcon_types::id::ServiceKind;
+use rcon_types::{id::ServiceKind, registry::registry_host};
 use serde_json::{Value, json};
 
 use super::{

@@ -1,6 +1,6 @@
 //! Whether the managers can connect to a node that is to be one of them. Raft dials its members and uses no relay.
 //!
-//! Every manager that answers tries for itself. One that is down, or too old for the request, is left out.
+//! Every manager that answers tries for itself. One that is down is left out.
 
 use std::{
     net::{IpAddr, SocketAddr},

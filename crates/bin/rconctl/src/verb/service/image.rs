@@ -2,9 +2,12 @@
 
 use clap::Args;
 use rcon_compat::image::kept;
-use rcon_proto::{services::registry_host, v1};
+use rcon_proto::v1;
 use rcon_rules::text::printable;
-use rcon_types::{Failure, FailureKind, registry::ImageParts};
+use rcon_types::{
+    Failure, FailureKind,
+    registry::{ImageParts, registry_host},
+};
 
 use crate::{
     connect::{Agent, answer},

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use rcon_compose::{Encryption, IMAGE_LABEL, Plan, SecretStep, ServiceStep};
-use rcon_proto::{services::registry_host, v1};
+use rcon_proto::v1;
+use rcon_types::registry::registry_host;
 
 use crate::{
     connect::{Agent, answer},

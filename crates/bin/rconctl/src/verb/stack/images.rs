@@ -6,9 +6,12 @@ use clap::{Args, ValueEnum};
 use rcon_compat::image::kept;
 use rcon_compose::{Cluster, Diagnostics, Service, Stack};
 use rcon_oci::platform::PlatformName;
-use rcon_proto::{services::registry_host, v1};
+use rcon_proto::v1;
 use rcon_rules::text::printable;
-use rcon_types::{FailureKind, registry::ImageParts};
+use rcon_types::{
+    FailureKind,
+    registry::{ImageParts, registry_host},
+};
 
 use super::{
     apply::{Logins, concurrently},
