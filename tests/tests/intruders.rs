@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::ensure;
 use rcon_identity::{CertificateAuthority, Identity, IdentityStore, Membership, NodeKey, RequestedKey, Subject};
-use rcon_lab::HostOptions;
 use rcon_proto::v1;
 use rcon_rpc::{
     tonic::{Code, Status},

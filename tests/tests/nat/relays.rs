@@ -1,12 +1,12 @@
 //! What a relay sees, and whom it serves.
 
 use anyhow::ensure;
+use rcon_lab::Nat;
 use rcon_lab::capture::{Direction, Recording};
-use rcon_lab::{HostOptions, Nat, Site};
 use rcon_tests::{Cluster, eventually, machine_can};
 
 use super::traffic::{CLEARTEXT, Connection, EXCHANGE_BYTES};
-use super::{cluster_behind, cluster_of, start_container, wait_until_reachable};
+use super::{cluster_behind, start_container, wait_until_reachable};
 
 /// The payload of a ping that is longer than any other datagram of an idle cluster.
 const PING_BYTES: usize = 1100;

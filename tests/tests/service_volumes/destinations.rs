@@ -1,6 +1,6 @@
 //! What `volume move` finds on other nodes.
 
-use rcon_tests::{Cluster, IMAGE, eventually};
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
 use super::{archives::shell, cluster, create, create_on_h2, wait_for_db};
 

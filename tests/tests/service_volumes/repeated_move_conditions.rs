@@ -1,7 +1,7 @@
 //! A repeated `volume move` also compares the original with its copy when the cluster is behind NAT or has changed.
 
 use anyhow::ensure;
-use rcon_lab::{Daemon, HostOptions, Nat};
+use rcon_lab::Nat;
 use rcon_tests::{Cluster, eventually, machine_can};
 
 use super::{

@@ -64,15 +64,8 @@ impl AddressError {
 
 /// The address and port to advertise.
 ///
-/// `text` is an address or interface with an optional port; empty: the host's only address.
-///
-/// # Errors
-/// When that is nothing, unknown, or more than one.
-pub(crate) fn advertised(text: &str, interfaces: &Interfaces) -> Result<SocketAddr, AddressError> {
-    advertised_via(text, interfaces, None)
-}
-
-/// The same on a host that reaches the cluster from `route`: where several addresses could be meant, that one is, or one of its family.
+/// `text` is an address or interface with an optional port; empty: the host's only address. Where several addresses could be meant,
+/// the one in `route` is, from which the host reaches the cluster, or one of its family.
 ///
 /// # Errors
 /// When that is nothing, unknown, or more than one.
@@ -194,6 +187,10 @@ mod tests {
 
     fn host(entries: &[(&str, &[&str])]) -> Interfaces {
         entries.iter().map(|(name, list)| ((*name).to_owned(), list.iter().map(|a| a.parse().unwrap()).collect())).collect()
+    }
+
+    fn advertised(text: &str, interfaces: &Interfaces) -> Result<SocketAddr, AddressError> {
+        advertised_via(text, interfaces, None)
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub fn views(shared: &Shared, state: &State) -> Vec<v1::ReplicationView> {
 /// The recorded copies of a volume with its standbys, or with an empty name those of all volumes.
 pub async fn list(shared: &Shared, state: &State, name: &str) -> Result<Vec<v1::VolumeView>, Failure> {
     // Only a restored cluster has images without a record.
-    let may_have_images = state.has_copy_ids() && (state.epoch() > 1 || state.replications().next().is_some());
+    let may_have_images = rcon_state::migrate::is_plannable(state) && (state.epoch() > 1 || state.replications().next().is_some());
     let reports = if may_have_images { all_reports(shared).await? } else { Reports::new() };
     Ok(standbys(state, &reports).list(name))
 }
