@@ -221,6 +221,8 @@ fn keyless(state: &State) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use rcon_proto::policy::denies_by_default;
+
     use super::*;
 
     fn spec(options: &[(&str, &str)]) -> v1::NetworkSpec {
