@@ -52,11 +52,15 @@ pub(crate) fn decide(record: &ContainerRecord, observed: &Observed, now_ms: u64)
     }
 }
 
+/// The start time in the record, if that is of the run that was found.
+pub(crate) fn noted_start(record: &ContainerRecord, pid: u32, started_ms: u64) -> Option<u64> {
+    // Process ids repeat, so the time counts too: a record notes a start no earlier than the shim does.
+    record.started_ms.filter(|noted| record.pid == Some(pid) && started_ms <= *noted)
+}
+
 /// The record without a pending stop that was meant for an earlier run than the one found, as an older copy of the store may hold.
 pub(crate) fn without_stale_stop(record: &ContainerRecord, pid: u32, started_ms: u64) -> ContainerRecord {
-    // Process ids repeat, so the time counts too: a record notes a start no earlier than the shim does.
-    let is_same_run = record.pid == Some(pid) && record.started_ms.is_some_and(|noted| started_ms <= noted);
-    if is_same_run || record.kill_at_ms.is_none() {
+    if noted_start(record, pid, started_ms).is_some() || record.kill_at_ms.is_none() {
         return record.clone();
     }
     ContainerRecord { kill_at_ms: None, restarts: record.restarts.started_by_user(), ..record.clone() }
@@ -127,6 +131,12 @@ mod tests {
             };
             assert_eq!((exit.code, exit.oom_killed, exit.finished_ms, started_ms), (3, true, 9, Some(5)));
         }
+    }
+
+    #[test]
+    fn a_run_that_is_found_again_keeps_its_start_time() {
+        let running = record(1, "c").starting(false).unwrap().running(11, 5).unwrap();
+        assert_eq!([(11, 4), (12, 4), (11, 20)].map(|(pid, started_ms)| noted_start(&running, pid, started_ms)), [Some(5), None, None]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ use crate::{
     mounts::MountPoint,
     paths::{containers, trash},
     record::{ContainerRecord, ContainerState},
-    recovery::{Recovery, decide, without_stale_stop},
+    recovery::{Recovery, decide, noted_start, without_stale_stop},
     restart::Occasion,
     root::{StorageDriver, try_remap},
     shim::{InitProgram, Observed, ShimProgram, is_running, observe},
@@ -245,5 +245,6 @@ fn check_remap(options: &EngineOptions, remap: &Remap) -> Result<(), EngineError
 /// A record as it is while its process runs, whatever had been written of it.
 fn adopted(record: &ContainerRecord, pid: u32, started_ms: u64) -> ContainerRecord {
     let run = if record.is_alive() { record.run } else { record.run + 1 };
+    let started_ms = noted_start(record, pid, started_ms).unwrap_or(started_ms);
     ContainerRecord { state: ContainerState::Running, run, pid: Some(pid), started_ms: Some(started_ms), exit: None, ..record.clone() }
 }
