@@ -99,11 +99,11 @@ fn deploy(cluster: &Cluster) {
     }
 }
 
-/// Host, name, process and start time of the containers that the test never stops.
+/// Host, name, process and id of the containers that the test never stops.
 fn steady_containers(cluster: &Cluster) -> BTreeSet<String> {
     let on = |host| {
         let ids = cluster.rconctl(host).line("ps -q --filter name=site --filter name=web --filter name=via-").unwrap();
-        let format = "{{.Name}} {{.State.Pid}} {{.State.StartedAt}}";
+        let format = "{{.Name}} {{.State.Pid}} {{.Id}}";
         let described = cluster.rconctl(host).line(&format!("container inspect --format '{host} {format}' {ids}")).unwrap();
         described.lines().map(str::to_owned).collect::<Vec<_>>()
     };
