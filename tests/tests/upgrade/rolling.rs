@@ -145,8 +145,8 @@ fn assert_new_container_reaches(cluster: &Cluster, network: &str, server: &str) 
 fn wait_for_status(cluster: &Cluster, manager: &str, left: &[&str]) {
     eventually("status names the hosts that are left", || {
         let status = cluster.rconctl(manager).finish(&["status"])?.stdout;
-        let remedy = status.lines().find(|line| line.contains("swarm provision")).unwrap_or_default();
-        ensure!(NODES.iter().all(|host| remedy.contains(host) == left.contains(host)), "{status}");
+        let title = status.lines().find(|line| line.contains("an upgrade")).unwrap_or_default();
+        ensure!(NODES.iter().all(|host| title.contains(host) == left.contains(host)), "{status}");
         Ok(())
     });
 }
