@@ -153,7 +153,9 @@ fn wait_for_status(cluster: &Cluster, manager: &str, left: &[&str]) {
 
 fn assert_changes_are_refused(cluster: &Cluster, upgraded: &str, managers_left: &[&str]) {
     wait_for_status(cluster, upgraded, &[managers_left, &[WORKER]].concat());
-    for change in ["service scale --detach site=5", "network create -d overlay early", "swarm update --encrypt-overlays=false"] {
+    for change in
+        ["service scale --detach site=5", "network create -d overlay early", "swarm update --encrypt-overlays=false", "stack rm absent"]
+    {
         let refusal = format!("{:#}", cluster.rconctl(upgraded).line(change).unwrap_err());
         assert!(refusal.contains("swarm provision") && managers_left.iter().all(|host| refusal.contains(host)), "{refusal}");
     }
@@ -191,7 +193,7 @@ fn assert_worker_gets_only_its_own_slots(cluster: &Cluster) {
         format!("run -d --node {WORKER} {IMAGE} true"),
     ] {
         let refusal = format!("{:#}", h1.line(&change).unwrap_err());
-        assert!(refusal.contains("swarm provision"), "{refusal}");
+        assert!(refusal.contains("rcond is outdated") && refusal.contains("swarm provision"), "{refusal}");
     }
     h1.line(&format!("{create} --name spread --replicas 4 {SERVER}")).unwrap();
     assert!(h1.wait_for_tasks("spread", 4).iter().all(|task| task.node != WORKER));

@@ -242,7 +242,9 @@ impl Service<Request<Body>> for Channel {
         }
         let announcement = self.announcement.or_else(|| Announcement::between_nodes(&path));
         let has_format = announcement.is_some_and(|announcement| announcement.add_to(&mut request));
-        let responding = self.inner.call(request);
-        Box::pin(async move { responding.await.map(|response| if has_format { client_check::explain(response) } else { response }) })
+        let (is_local, responding) = (self.announcement.is_some(), self.inner.call(request));
+        Box::pin(
+            async move { responding.await.map(|response| if has_format { client_check::explain(response, is_local) } else { response }) },
+        )
     }
 }

@@ -53,9 +53,12 @@ impl Announcement {
 }
 
 /// The client's side: replaces the "unknown path" of a daemon from before this check with what it means.
-pub(crate) fn explain<B: Default>(response: Response<B>) -> Response<B> {
+pub(crate) fn explain<B: Default>(response: Response<B>, is_local: bool) -> Response<B> {
     let is_unknown = || Status::from_header_map(response.headers()).is_some_and(|status| status.code() == Code::Unimplemented);
-    if !response.headers().contains_key(FORMAT_HEADER) && is_unknown() { failure_to_status(older_daemon()).into_http() } else { response }
+    if response.headers().contains_key(FORMAT_HEADER) || !is_unknown() {
+        return response;
+    }
+    failure_to_status(if is_local { older_daemon() } else { older_node() }).into_http()
 }
 
 /// The daemon's side: whether a request must pass [`admit`], and its response [`mark`].
@@ -104,6 +107,11 @@ fn older_daemon() -> Failure {
         "upgrade it with `rconctl swarm provision HOST...`, naming all hosts of the cluster; if its package is already upgraded, \
          run `systemctl restart rcond` there. Until then, `ssh HOST sudo rconctl ...` runs the host's own",
     )
+}
+
+fn older_node() -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, "rcond is outdated on that node; nothing was changed")
+        .hint("upgrade it with `rconctl swarm provision MANAGER NODE`; `rconctl status` has the whole command")
 }
 
 fn older_client() -> Failure {

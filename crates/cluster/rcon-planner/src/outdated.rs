@@ -61,7 +61,9 @@ pub fn upgrade_command(manager: Option<&str>, hosts: &[&str]) -> String {
 pub fn check_additions(state: &State, service: Option<&v1::Service>, new: &v1::ServiceSpec) -> Result<(), Failure> {
     let old_ports = service.and_then(|service| service.spec.as_ref()?.endpoint.as_ref()).map_or(&[][..], |endpoint| &endpoint.ports);
     let mut ports = new.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let adds_port = ports.any(|port| port.mode() == v1::PublishMode::Ingress && !old_ports.contains(port));
+    // A rollback must stay possible, and restores ports that the node has served already.
+    let is_rollback = service.is_some_and(|service| service.previous_spec.as_ref() == Some(new));
+    let adds_port = !is_rollback && ports.any(|port| port.mode() == v1::PublishMode::Ingress && !old_ports.contains(port));
     let service_id = service.and_then(|service| ServiceId::from_slice(&service.id).ok());
     let adds_slot = |id: NodeId, node: &v1::Node| {
         let is_open = node.availability() == v1::Availability::Active && node.state() == v1::NodeState::Ready;

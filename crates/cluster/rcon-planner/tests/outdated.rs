@@ -138,6 +138,15 @@ fn a_new_mesh_port_and_a_new_global_slot_are_refused_until_the_node_is_upgraded(
 }
 
 #[test]
+fn the_removal_of_a_mesh_port_can_be_rolled_back_beside_an_outdated_node() {
+    let port = v1::ServicePort { protocol: "tcp".into(), target: 80, published: 80, ..Default::default() };
+    let mut cluster = with_outdated_h1(2, web(1).with(|spec| spec.endpoint.get_or_insert_default().ports.push(port)));
+    cluster.update(web(1));
+    let service = cluster.service();
+    check_additions(&cluster.log.state, Some(service), service.previous_spec.as_ref().unwrap()).unwrap();
+}
+
+#[test]
 fn a_service_may_leave_an_outdated_node_with_its_update() {
     for (old, new) in [(global(), global()), (web(1).constraint("node.hostname==h1"), web(1))] {
         check(&with_outdated_h1(2, old), new.image("v2").constraint("node.hostname==h2")).unwrap();

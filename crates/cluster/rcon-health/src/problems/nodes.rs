@@ -101,7 +101,9 @@ fn outdated_nodes(cluster: &Cluster) -> Option<Problem> {
     };
     let hosts: Vec<&str> = left.iter().map(|node| node.name.as_str()).collect();
     let manager = managers.first().copied().or_else(|| cluster.nodes.iter().find(|node| node.rank == Rank::Leader));
-    let remedy = format!("Run {} with the newest rconctl.", upgrade_command(manager.map(|node| node.name.as_str()), &hosts));
+    let gone =
+        if left.iter().any(|node| node.down) { " Remove a node that is gone with `rconctl node rm`; demote a manager first." } else { "" };
+    let remedy = format!("Run {} with the newest rconctl.{gone}", upgrade_command(manager.map(|node| node.name.as_str()), &hosts));
     let problem = Problem::new(Kind::Node, Warning, title, format!("Containers keep running. {effect}"), remedy);
     Some(Problem { subject: "upgrade".to_owned(), ..problem.on(&left) })
 }

@@ -40,7 +40,10 @@ pub struct Args {
 
 /// Runs the verb. All services go first, since one stack may use the network or the secret of another.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let networks: Vec<v1::NetworkSpec> = listing::cluster_networks(agent).await?.into_iter().filter_map(|network| network.spec).collect();
+    // A cluster that takes no changes says so once, and not for each object.
+    let (_, networks) =
+        tokio::try_join!(client::validate(agent, v1::ValidateServicesRequest::default()), listing::cluster_networks(agent))?;
+    let networks: Vec<v1::NetworkSpec> = networks.into_iter().filter_map(|network| network.spec).collect();
     let (mut services, mut secrets, mut own_networks) = (Vec::new(), Vec::new(), Vec::new());
     let mut is_missing = false;
     for stack in args.stacks.iter().collect::<BTreeSet<_>>() {
