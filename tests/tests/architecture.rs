@@ -1,6 +1,8 @@
 //! Who may use whom: the table of the design as data, held against what Cargo says; and the shape of the files.
 
 mod agent;
+mod folders;
+mod formats;
 mod mechanisms;
 mod modules;
 mod planner;
@@ -9,6 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use regex::Regex;
 use serde_json::Value;
 
 /// Each crate, and which of ours it may use. `*` means all of them.
@@ -17,7 +20,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-proto", &["rcon-types"]),
     ("rcon-rules", &["rcon-types", "rcon-proto"]),
     ("rcon-compat", &["rcon-types", "rcon-proto", "rcon-rules"]),
-    ("rcon-compose", &["rcon-types", "rcon-proto", "rcon-compat"]),
+    ("rcon-compose", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rules"]),
     ("rcon-build", &["rcon-types", "rcon-expand", "rcon-proto", "rcon-rules", "rcon-oci"]),
     ("rcon-rpc", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-state", &["rcon-types", "rcon-proto"]),
@@ -27,9 +30,9 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-disk", &[]),
     ("rcon-backup", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-identity", &["rcon-types", "rcon-disk"]),
-    ("rcon-health", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-planner"]),
+    ("rcon-health", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-planner", "rcon-rules"]),
     ("rcon-alerts", &["rcon-types", "rcon-proto", "rcon-health", "rcon-acme"]),
-    ("rcon-acme", &["rcon-types", "rcon-proto"]),
+    ("rcon-acme", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-raft", &["rcon-types", "rcon-spawn", "rcon-disk", "rcon-state", "rcon-proto", "rcon-rpc", "rcon-identity"]),
     (
         "rcon-manager",
@@ -88,12 +91,54 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-ingress", &["rcon-types", "rcon-identity", "rcon-helper"]),
     ("rcon-aead", &[]),
     ("rcon-version", &[]),
-    ("rcon-build-files", &["rcon-types", "rcon-disk", "rcon-rules", "rcon-build", "rcon-oci", "rcon-image"]),
+    ("rcon-build-files", &["rcon-types", "rcon-disk", "rcon-build", "rcon-oci", "rcon-image"]),
+    ("rcon-session", &["rcon-types", "rcon-spawn", "rcon-disk", "rcon-proto", "rcon-rpc", "rcon-identity", "rcon-engine"]),
     (
-        "rcon-agent",
+        "rcon-networking",
         &[
             "rcon-types",
-            "rcon-backup",
+            "rcon-spawn",
+            "rcon-clock",
+            "rcon-proto",
+            "rcon-compat",
+            "rcon-rpc",
+            "rcon-identity",
+            "rcon-engine",
+            "rcon-net",
+            "rcon-netplan",
+            "rcon-helper",
+            "rcon-peer-paths",
+            "rcon-peer-relay",
+            "rcon-ingress",
+            "rcon-rules",
+            "rcon-session",
+            "rcon-disk",
+        ],
+    ),
+    (
+        "rcon-membership",
+        &[
+            "rcon-types",
+            "rcon-spawn",
+            "rcon-proto",
+            "rcon-rpc",
+            "rcon-identity",
+            "rcon-engine",
+            "rcon-net",
+            "rcon-peer-paths",
+            "rcon-ingress",
+            "rcon-session",
+            "rcon-networking",
+        ],
+    ),
+    (
+        "rcon-peers",
+        &["rcon-types", "rcon-spawn", "rcon-proto", "rcon-rpc", "rcon-identity", "rcon-image", "rcon-session", "rcon-membership"],
+    ),
+    (
+        "rcon-operations",
+        &[
+            "rcon-types",
             "rcon-spawn",
             "rcon-clock",
             "rcon-disk",
@@ -102,6 +147,50 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-build-files",
             "rcon-compat",
             "rcon-request",
+            "rcon-backup",
+            "rcon-engine",
+            "rcon-image",
+            "rcon-logdriver",
+            "rcon-net",
+            "rcon-netplan",
+            "rcon-rules",
+            "rcon-session",
+            "rcon-networking",
+            "rcon-membership",
+            "rcon-peers",
+        ],
+    ),
+    (
+        "rcon-diagnostics",
+        &[
+            "rcon-types",
+            "rcon-spawn",
+            "rcon-clock",
+            "rcon-proto",
+            "rcon-compat",
+            "rcon-rpc",
+            "rcon-identity",
+            "rcon-engine",
+            "rcon-logdriver",
+            "rcon-net",
+            "rcon-netplan",
+            "rcon-peer-paths",
+            "rcon-peer-relay",
+            "rcon-ingress",
+            "rcon-session",
+            "rcon-networking",
+            "rcon-membership",
+            "rcon-peers",
+            "rcon-operations",
+        ],
+    ),
+    (
+        "rcon-agent",
+        &[
+            "rcon-types",
+            "rcon-backup",
+            "rcon-spawn",
+            "rcon-proto",
             "rcon-rpc",
             "rcon-identity",
             "rcon-engine",
@@ -109,17 +198,21 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-logdriver",
             "rcon-net",
             "rcon-netplan",
-            "rcon-helper",
-            "rcon-peer-paths",
-            "rcon-peer-relay",
             "rcon-ingress",
+            "rcon-rules",
+            "rcon-session",
+            "rcon-networking",
+            "rcon-membership",
+            "rcon-peers",
+            "rcon-operations",
+            "rcon-diagnostics",
         ],
     ),
     (
         "rcon-docker",
-        &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-oci", "rcon-build", "rcon-rpc", "rcon-agent"],
+        &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-oci", "rcon-rpc", "rcon-rules", "rcon-operations"],
     ),
-    ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-health", "rcon-rpc"]),
+    ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-health", "rcon-rpc", "rcon-rules"]),
     ("rcond", &["*"]),
     (
         "rconctl",
@@ -139,15 +232,18 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-rpc",
             "rcon-identity",
             "rcon-version",
+            "rcon-health",
+            "rcon-rules",
         ],
     ),
-    ("rcon-lab", &["rcon-types", "rcon-rpc"]),
+    ("rcon-lab", &[]),
     ("xtask", &["rcon-lab", "rcon-aead", "rcon-types"]),
     ("rcon-tests", &["*"]),
 ];
 
 /// What a crate's tests may use besides. The planner's simulation drives the agent's step function, whose inputs have the engine's types.
-const TESTS_MAY_USE: &[(&str, &str)] = &[("rcon-planner", "rcon-agent"), ("rcon-planner", "rcon-engine")];
+const TESTS_MAY_USE: &[(&str, &str)] =
+    &[("rcon-planner", "rcon-agent"), ("rcon-planner", "rcon-engine"), ("rcon-planner", "rcon-operations")];
 
 /// The daemon uses all libraries, but not the shim, which is a program of its own, nor what only tests need.
 const NOT_IN_THE_DAEMON: &[&str] = &["rcon-shim", "rcon-lab", "rcon-tests"];
@@ -183,6 +279,9 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["granit-parser"], &["rcon-compose"]),
     (&["serde-saphyr"], &["rcon-cdi"]),
     (&["indicatif"], &["rconctl"]),
+    (&["unicode-width"], &["rconctl"]),
+    (&["encoding_rs"], &["rcon-types"]),
+    (&["croner", "jiff"], &["rcon-planner"]),
     // Its users are compiled again after every commit.
     (&["rcon-version"], &["rcond", "rconctl", "rcon-shim"]),
 ];
@@ -263,10 +362,18 @@ fn what_one_crate_alone_may_use_is_used_by_no_other() {
 #[test]
 fn no_tokio_is_below_a_pure_crate() {
     let packages = packages();
-    for name in PURE.iter().filter(|name| packages.contains_key(**name)) {
-        let tree = cargo(&["tree", "--offline", "--edges", "normal", "--prefix", "none", "--package", name]);
-        let tokio: Vec<&str> = tree.lines().filter(|line| line.starts_with("tokio")).collect();
-        assert!(tokio.is_empty(), "{name} depends on {tokio:?}");
+    let pure: Vec<&str> = PURE.iter().copied().filter(|name| packages.contains_key(*name)).collect();
+    let tokio_below = |names: &[&str]| -> Vec<String> {
+        let mut arguments = vec!["tree", "--offline", "--edges", "normal", "--prefix", "none"];
+        arguments.extend(names.iter().flat_map(|name| ["--package", *name]));
+        cargo(&arguments).lines().filter(|line| line.starts_with("tokio")).map(str::to_owned).collect()
+    };
+    // Each call takes a second, and the tree of all contains that of each.
+    if !tokio_below(&pure).is_empty() {
+        for name in pure {
+            let tokio = tokio_below(&[name]);
+            assert!(tokio.is_empty(), "{name} depends on {tokio:?}");
+        }
     }
 }
 
@@ -323,6 +430,19 @@ fn sources() -> Vec<(PathBuf, String)> {
         }
     }
     found
+}
+
+/// The sources of the shipped programs, each without its module of tests.
+fn product_sources() -> Vec<(PathBuf, String)> {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let development = Regex::new(r"^crates/tools/|/examples/|tests(/|\.rs$)").unwrap();
+    let mut sources = sources();
+    sources.retain(|(path, _)| !development.is_match(&path.strip_prefix(repository).unwrap().to_string_lossy()));
+    assert!(sources.len() > 500, "only {} files were found", sources.len());
+    for (_, text) in &mut sources {
+        text.truncate(text.find("mod tests {").unwrap_or(text.len()));
+    }
+    sources
 }
 
 /// Asks cargo as a person would, whatever the settings of the cargo that runs this test.

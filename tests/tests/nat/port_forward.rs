@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::ensure;
-use rcon_lab::{Binaries, Nat};
-use rcon_tests::{Cluster, IMAGE, Laptop, Programs, Terminal, eventually, inside, machine_can, older_build};
+use rcon_lab::Nat;
+use rcon_tests::{Cluster, IMAGE, Laptop, Terminal, eventually, inside, machine_can};
 
 use super::cluster_behind;
 
@@ -92,8 +92,8 @@ fn a_laptop_reaches_a_service_behind_nat_over_ssh_through_stalls_updates_and_res
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
     let (h1, h2, here) = (cluster.rconctl("h1"), cluster.rconctl("h2"), cluster.lab.status().unwrap().fabric.netns);
     laptop.run("ip link set lo up").unwrap();
-    let placement = "--constraint node.hostname==h2 --network backend";
-    h1.line(&format!("service create --quiet --no-resolve-image --name db {placement} --init {IMAGE} sleep 1000")).unwrap();
+    let flags = "--constraint node.hostname==h2 --network backend --update-monitor 1s";
+    h1.line(&format!("service create --quiet --no-resolve-image --name db {flags} --init {IMAGE} sleep 1000")).unwrap();
     let server = || listen(&cluster, "h2", &h2.line("ps -q").unwrap(), "127.0.0.1:5432");
     let listener = server();
     let mut terminal = laptop.terminal("rconctl -H ssh://gateway port-forward 15432:5432 db.1");
@@ -180,17 +180,4 @@ fn a_port_forward_finds_any_address_of_a_container_and_says_what_is_wrong() {
         Ok(())
     });
     [client, server].into_iter().for_each(assert_reset);
-}
-
-#[test]
-fn a_port_forward_through_an_older_daemon_asks_for_an_upgrade() {
-    if !machine_can() {
-        return;
-    }
-    let Some(release) = older_build("cfc7348") else { return };
-    let programs = Programs::of(&release);
-    let cluster = Cluster::hosts_with(vec![programs.host()]);
-    let client = Binaries::find().unwrap().directory().join("rconctl");
-    let failed = cluster.lab.run("h1", &[client.to_str().unwrap(), "port-forward", "80", "/box"]).unwrap();
-    assert!(!failed.status.success() && failed.stderr.contains("too old to forward ports"), "{}", failed.stderr);
 }

@@ -22,6 +22,8 @@ use rcon_tests::{Cluster, IMAGE, Rconctl, eventually, machine_can};
 
 /// Adds a line to `/data/starts`, and runs until it is stopped.
 const SERVER: &str = "sh -c 'echo started >>/data/starts; exec sleep 1000'";
+/// The size of a file that is still being read while the first part is on its way. The queues and windows between two nodes hold about 6 MB.
+const LARGE_BYTES: u64 = 16_000_000;
 
 /// The manager h1 and workers, each with the image.
 fn cluster(hosts: usize) -> Option<Cluster> {
@@ -33,7 +35,7 @@ fn cluster(hosts: usize) -> Option<Cluster> {
 /// Creates a service that mounts the volume `data`.
 fn create(manager: Rconctl<'_>, name: &str, flags: &str) {
     let common = "--detach --no-resolve-image --stop-signal KILL --restart-delay 100ms --reschedule-after 3s --mount src=data,dst=/data";
-    manager.line(&format!("service create --name {name} {common} {flags} {IMAGE} {SERVER}")).unwrap();
+    manager.line(&format!("service create --name {name} {common} --update-monitor 1s {flags} {IMAGE} {SERVER}")).unwrap();
 }
 
 /// Runs the service `db` on h2, with nothing but its volume to keep it there.
@@ -53,7 +55,8 @@ fn create_on_h2(cluster: &Cluster, flags: &str) {
 #[track_caller]
 fn wait_for_db(manager: Rconctl<'_>, node: &str, starts: usize) {
     eventually(&format!("db runs on {node} after {starts} starts"), || {
-        ensure!(matches!(&manager.running_tasks("db")?[..], [task] if task.node == node), "{:#?}", manager.tasks("db")?);
+        let tasks = manager.tasks("db")?;
+        ensure!(tasks.iter().filter(|task| task.is_running()).map(|task| task.node.as_str()).eq([node]), "{tasks:#?}");
         let seen = manager.line("service exec db.1 cat /data/starts")?.lines().count();
         ensure!(seen == starts, "{seen} starts");
         Ok(())

@@ -1,11 +1,9 @@
 //! When a repeated `volume move` removes the original that the first one has left.
 
 use nix::sys::stat::{Mode, SFlag, mknod};
-use rcon_lab::HostOptions;
-use rcon_proto::volumes::VOLUMES_LEVEL;
-use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, eventually};
 
-use super::{SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
+use super::{LARGE_BYTES, SERVER, archives::shell, cluster, create_on_h2, wait_for_db, wait_for_volumes};
 
 fn move_and_leave_the_original(cluster: &Cluster) {
     create_on_h2(cluster, "");
@@ -89,14 +87,15 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_has_only_a_hidden_file_left
 /// With a file that is too large for the buffers between the nodes.
 pub(super) fn move_and_leave_a_large_original(cluster: &Cluster, to: &str) {
     create_on_h2(cluster, "");
-    shell(cluster, "h1", "rconctl service exec db.1 sh -c 'yes | head -c 64000000 >/data/rows'");
+    shell(cluster, "h1", &format!("rconctl service exec db.1 sh -c 'yes | head -c {LARGE_BYTES} >/data/rows'"));
     move_leaving_the_original(cluster, to);
 }
 
 /// Sets one byte of the large file in the copy, where the original has `y`, and repeats the move. The size and the times stay the same.
 pub(super) fn write_byte_and_move(cluster: &Cluster, byte: char, to: &str) -> String {
     let rows = "rows=$(rconctl volume inspect -f {{.Mountpoint}} data)/rows";
-    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek=32000000 conv=notrunc; touch -r times $rows");
+    let middle = LARGE_BYTES / 2;
+    let write = format!("touch -r $rows times; printf {byte} | dd of=$rows bs=1 seek={middle} conv=notrunc; touch -r times $rows");
     shell(cluster, to, &format!("{rows}; {write}"));
     shell(cluster, "h1", &format!("rconctl volume move data {to}"))
 }
@@ -130,7 +129,7 @@ fn a_repeated_move_succeeds_and_keeps_the_original_of_a_copy_that_its_service_ma
     let h1 = cluster.rconctl("h1");
     let mount = "src=data,dst=/data,volume-label=rcon.may-be-empty=true";
     h1.line("node update --availability pause h1").unwrap();
-    h1.line(&format!("service create --name db --no-resolve-image --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
+    h1.line(&format!("service create -d --name db --no-resolve-image --stop-signal KILL --mount {mount} {IMAGE} {SERVER}")).unwrap();
     wait_for_db(h1, "h2", 1);
     h1.line("node update --availability active h1").unwrap();
     move_leaving_the_original(&cluster, "h1");
@@ -193,14 +192,6 @@ fn a_repeated_move_removes_the_original_after_a_prune_and_a_reboot_of_the_destin
     assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
 }
 
-/// The manager h1 and workers, at the last feature level that does not record moves.
-fn cluster_without_copy_ids(hosts: usize) -> Option<(Programs, Cluster)> {
-    let programs = machine_can().then(|| Programs::at_level(VOLUMES_LEVEL))?;
-    let cluster = Cluster::one_manager_with([programs.host()].into_iter().chain((1..hosts).map(|_| HostOptions::default())).collect());
-    (1..=hosts).for_each(|number| cluster.import_image(&format!("h{number}")));
-    Some((programs, cluster))
-}
-
 #[test]
 fn a_repeated_move_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
     let Some(cluster) = cluster(2) else { return };
@@ -229,48 +220,6 @@ fn a_repeated_move_keeps_the_original_of_a_copy_that_was_missing_and_then_filled
     wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1 missing", "data h2 obsolete"]);
     h1("echo old >$(rconctl volume inspect --node h1 -f {{.Mountpoint}} data)/starts");
     wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete"]);
-    assert_original_stays(&cluster);
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_a_copy_that_an_image_has_filled() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", &format!("{DELETE_FILES}; rconctl run --rm --network none -v data:/etc {IMAGE} test -f /etc/passwd"));
-    assert_original_stays(&cluster);
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_an_earlier_move() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(3) else { return };
-    move_and_leave_the_original(&cluster);
-    let said = shell(&cluster, "h1", &format!("{DELETE_FILES}; {IMPORT_BACKUP}; rconctl volume move data h3; rconctl volume move data h3"));
-    assert!(said.contains("the old copy of volume `data` stays on node h2"), "{said}");
-    assert_eq!(shell(&cluster, "h1", "rconctl volume export --node h2 data 2>/dev/null | tar -xO"), "started");
-}
-
-#[test]
-fn a_repeated_move_without_a_record_removes_the_original_of_an_intact_copy() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", "rconctl volume move data h1");
-    assert_eq!(shell(&cluster, "h2", "rconctl volume ls -q"), "");
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_a_copy_that_a_backup_has_filled() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", &format!("{DELETE_FILES}; {IMPORT_BACKUP}"));
-    assert_original_stays(&cluster);
-}
-
-#[test]
-fn a_repeated_move_without_a_record_keeps_the_original_of_a_copy_that_a_task_has_filled_again() {
-    let Some((_programs, cluster)) = cluster_without_copy_ids(2) else { return };
-    move_and_leave_the_original(&cluster);
-    shell(&cluster, "h1", &format!("{DELETE_FILES}; rconctl service scale db=1"));
-    wait_for_db(cluster.rconctl("h1"), "h1", 1);
     assert_original_stays(&cluster);
 }
 

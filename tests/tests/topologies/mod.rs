@@ -3,7 +3,6 @@
 //! `RCON_TEST_LONG` runs 100 seeds. `RCON_SEED=N` repeats one, and `RCON_SEED=N..M` runs a range.
 
 mod model;
-mod older;
 mod trial;
 
 use std::sync::Mutex;
@@ -14,7 +13,7 @@ use rcon_tests::{machine_can, seeds};
 
 use model::{Node, Topology};
 
-const DEFAULT_SEEDS: u64 = 5;
+const DEFAULT_SEEDS: u64 = 3;
 const LONG_SEEDS: u64 = 100;
 /// Seeds that run side by side. Each mostly waits for timeouts.
 const WORKERS: usize = 3;

@@ -4,10 +4,6 @@ use std::fmt;
 
 use crate::v1;
 
-/// The feature level that brought certificates.
-pub const CERTIFICATES_LEVEL: u32 = 6;
-/// The feature level that brought `Certificate.expired`, and jobs that renew a certificate.
-pub const UPLOAD_RENEWAL_LEVEL: u32 = 7;
 /// The container label of a job with the path of the certificate that it writes.
 pub const FILE_LABEL: &str = "rcon.certificate.file";
 /// The most bytes of a user's chain, and of the key.
@@ -22,14 +18,7 @@ const MAX_NAME: usize = 253;
 /// # Errors
 /// The rule, for people.
 pub fn check_name(name: &str) -> Result<(), String> {
-    let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
-    let has_ends = name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric);
-    if has_ends && name.len() <= MAX_NAME && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
-        return Ok(());
-    }
-    Err(format!(
-        "the name of a certificate has at most {MAX_NAME} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
-    ))
+    crate::secrets::check_safe_name("certificate", name, MAX_NAME)
 }
 
 impl v1::Template {

@@ -6,8 +6,6 @@ use rcon_types::device::{ALL, CdiDevice, DeviceRequest, Unavailable, select, spl
 
 use crate::v1;
 
-/// The feature level from which nodes report their CDI devices, and services can ask for them.
-pub const DEVICES_LEVEL: u32 = 6;
 /// The most names in a node's list of CDI devices, those in `parts` included.
 pub const MAX_NODE_DEVICE_NAMES: usize = 1024;
 
@@ -70,12 +68,6 @@ impl v1::TaskSpec {
     #[must_use]
     pub fn shared_devices(&self) -> &[v1::DeviceRequest] {
         self.container.as_ref().and_then(|container| container.security.as_ref()).map_or(&[], |security| &security.device_requests)
-    }
-
-    /// Whether it has requests of either sort.
-    #[must_use]
-    pub fn requests_devices(&self) -> bool {
-        !self.reserved_devices().is_empty() || !self.shared_devices().is_empty()
     }
 }
 

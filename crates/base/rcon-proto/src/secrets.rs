@@ -2,13 +2,8 @@
 
 use rcon_types::{Id, id::Kind};
 
-use crate::{
-    services::SERVICES_LEVEL,
-    v1::{self, SecretKind},
-};
+use crate::v1::{self, SecretKind};
 
-/// The feature level that brought secrets and configs.
-pub const SECRETS_LEVEL: u32 = 4;
 /// The longest name.
 const MAX_NAME: usize = 64;
 /// Default of `SecretReference.mode`.
@@ -32,14 +27,18 @@ pub type SecretId = Id<SecretIdKind>;
 /// # Errors
 /// The rule, for people.
 pub fn check_name(kind: SecretKind, name: &str) -> Result<(), String> {
+    check_safe_name(kind.noun(), name, MAX_NAME)
+}
+
+/// The rule of [`check_name`], for any kind of object.
+pub(crate) fn check_safe_name(noun: &str, name: &str, max_bytes: usize) -> Result<(), String> {
     let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
     let has_ends = name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric);
-    if has_ends && name.len() <= MAX_NAME && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
+    if has_ends && name.len() <= max_bytes && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
         return Ok(());
     }
-    let noun = kind.noun();
     Err(format!(
-        "the name of a {noun} has at most {MAX_NAME} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
+        "the name of a {noun} has at most {max_bytes} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
     ))
 }
 
@@ -121,12 +120,6 @@ impl v1::ServiceSpec {
 }
 
 impl v1::Template {
-    /// The feature level that a node needs for its tasks. An older node would run them without their secrets.
-    #[must_use]
-    pub fn node_level(&self) -> u32 {
-        if self.secrets().is_empty() { SERVICES_LEVEL } else { SECRETS_LEVEL }
-    }
-
     /// The secrets and configs of its tasks.
     #[must_use]
     pub fn secrets(&self) -> &[v1::SecretReference] {

@@ -11,6 +11,7 @@ mod address_set;
 pub mod batches;
 pub mod caller;
 pub mod channel;
+mod client_check;
 mod custom;
 pub mod deadline;
 mod dial;
@@ -51,7 +52,7 @@ pub use race::Race;
 pub use server::{ServeError, serve, serve_also};
 pub use status::{failure_to_status, status_to_failure};
 pub use tonic::{self, service::Routes};
-pub use transports::{ByteStream, connect_reverse, connect_stream, connect_with_fallback, probe, probe_greeting};
+pub use transports::{ByteStream, connect_stream, probe, probe_greeting};
 
 /// The standard port of the cluster: all control, Raft, the authority and blobs.
 pub const DEFAULT_PORT: u16 = 2377;

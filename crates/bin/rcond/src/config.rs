@@ -11,12 +11,13 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
-use rcon_agent::{ImageCollection, host::Attributes, operations::BuildSettings};
 use rcon_engine::CdiDirs;
 use rcon_image::RegistrySettings;
+use rcon_membership::host::Attributes;
+use rcon_operations::{BuildSettings, ImageCollection};
 use rcon_types::{
     ByteSize,
-    text::{Comments, FILE_LIMIT_BYTES, read_text},
+    text::{FILE_LIMIT_BYTES, decode, decode_lossy, read_bytes},
 };
 use serde::{Deserialize, Deserializer, de::Error};
 
@@ -55,9 +56,6 @@ pub struct Flags {
     /// OCI runtime to use instead of the built-in one
     #[arg(long)]
     runtime: Option<PathBuf>,
-    /// Ignored: rcond builds images itself
-    #[arg(long, value_name = "PROGRAM")]
-    builder: Option<PathBuf>,
     /// Largest context of a build, uncompressed, such as 4g
     #[arg(long, value_name = "SIZE")]
     build_context_limit: Option<ByteSize>,
@@ -84,7 +82,7 @@ pub struct Flags {
     publish_address: Option<IpAddr>,
     /// MTU of bridge networks that set none; by default the smaller of 1500 and the default route's
     #[arg(long, value_name = "BYTES")]
-    bridge_mtu: Option<rcon_agent::BridgeMtu>,
+    bridge_mtu: Option<rcon_networking::local::BridgeMtu>,
     /// Serve Prometheus metrics at /metrics on this address
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_address: Option<SocketAddr>,
@@ -149,8 +147,6 @@ struct File {
     #[serde(default, deserialize_with = "unless_empty")]
     registry_certificates: Option<PathBuf>,
     #[serde(default, deserialize_with = "unless_empty")]
-    builder: Option<PathBuf>,
-    #[serde(default, deserialize_with = "unless_empty")]
     build_context_limit: Option<ByteSize>,
     #[serde(default, deserialize_with = "unless_empty")]
     build_cache_limit: Option<ByteSize>,
@@ -159,7 +155,7 @@ struct File {
     image_gc_min_age_s: Option<u64>,
     #[serde(default, deserialize_with = "unless_empty")]
     publish_address: Option<IpAddr>,
-    bridge_mtu: Option<rcon_agent::BridgeMtu>,
+    bridge_mtu: Option<rcon_networking::local::BridgeMtu>,
     #[serde(default, deserialize_with = "unless_empty")]
     metrics_address: Option<SocketAddr>,
     batch_cipher: Option<bool>,
@@ -206,12 +202,10 @@ pub struct Config {
     pub image_collection: ImageCollection,
     /// The limits of builds.
     pub builds: BuildSettings,
-    /// Whether the setting `builder`, which has no effect, is given.
-    pub names_builder: bool,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
     /// The MTU of bridge networks that set none; `None` follows the host's default route.
-    pub bridge_mtu: Option<rcon_agent::BridgeMtu>,
+    pub bridge_mtu: Option<rcon_networking::local::BridgeMtu>,
     /// Where metrics are served; none: nowhere.
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may use our own code of the cipher beside ring's.
@@ -228,7 +222,7 @@ impl Config {
     /// # Errors
     /// When the file cannot be read or understood, a path is not absolute, or the timing cannot work.
     pub fn load(flags: &Flags) -> anyhow::Result<Self> {
-        let file = match fs::File::open(&flags.config).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::Trailing)) {
+        let file = match fs::File::open(&flags.config).and_then(read_toml) {
             Ok(text) => toml::from_str(&text).with_context(|| format!("configuration file `{}` is malformed", flags.config.display()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if flags.config.as_os_str() != DEFAULT_FILE {
@@ -263,7 +257,6 @@ impl Config {
                 insecure: file.insecure_registries,
                 certificates: file.registry_certificates.unwrap_or_else(|| "/etc/docker/certs.d".into()),
             },
-            names_builder: flags.builder.is_some() || file.builder.is_some(),
             builds: BuildSettings {
                 context_bytes: flags.build_context_limit.or(file.build_context_limit).map_or(builds.context_bytes, |size| size.0),
                 cache_bytes: flags.build_cache_limit.or(file.build_cache_limit).map_or(builds.cache_bytes, |size| size.0),
@@ -317,6 +310,14 @@ fn socket_group(configured: Option<String>, exists: impl Fn(&str) -> bool) -> Op
 
 fn group_exists(name: &str) -> bool {
     matches!(nix::unistd::Group::from_name(name), Ok(Some(_)))
+}
+
+/// A comment may be in any encoding, also after a value.
+fn read_toml(file: fs::File) -> io::Result<String> {
+    let bytes = read_bytes(file, FILE_LIMIT_BYTES)?;
+    let has_valid_values =
+        |text: &String| toml::from_str::<toml::Table>(text).is_ok_and(|table| !table.to_string().contains(char::REPLACEMENT_CHARACTER));
+    decode(&bytes).or_else(|error| Some(decode_lossy(&bytes)).filter(has_valid_values).ok_or_else(|| io::Error::other(error)))
 }
 
 #[cfg(test)]

@@ -3,13 +3,15 @@
 use std::{fs, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
-use rcon_agent::{
-    Agent, AgentOptions, BlobsService, DiagnosisService, NodeContainersService, NodeVolumesService, RecallService, SetLogFilter,
-};
+use rcon_agent::{Agent, AgentOptions, NodeContainersService, NodeVolumesService};
+use rcon_diagnostics::doctor::DiagnosisService;
 use rcon_engine::{Engine, EngineOptions, Remap, StorageDriver};
 use rcon_identity::IdentityStore;
 use rcon_image::{Transfers, Unpacker};
+use rcon_membership::recall::RecallService;
 use rcon_net::HostNet;
+use rcon_operations::SetLogFilter;
+use rcon_peers::blobs::BlobsService;
 use rcon_rpc::{
     LocalSocket, Named,
     v1::{
@@ -22,11 +24,11 @@ use tracing::{info, warn};
 
 use crate::{
     config::{Config, StorageSetting},
-    control::LocalControl,
     data_mount::{DataMount, SavedRecord, refuse_outdated_copy},
     docker_sockets::DockerSockets,
     host_details,
     local_services::LocalServices,
+    migrate,
     node::{ForMembers, Node},
     remap,
     shutdown::{self, Ending},
@@ -55,6 +57,7 @@ pub fn run(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
 
 async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
     let engine = open_engine(&config).await?;
+    migrate::running_containers(&engine).await;
     let group = config.socket_group.as_deref().map(|name| group_id(name, "socket_group")).transpose()?;
     // Before the agent starts containers, which may mount them.
     let docker_sockets = open_docker_sockets(&config, group, &engine)?;
@@ -110,11 +113,10 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         details: host_details::describe(&config, &engine),
     })
     .await?;
-    let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };
     let services = LocalServices { node: node.clone(), refusal: agent.no_manager_here().into() };
     let routes = agent
         .routes()
-        .add_service(ControlServer::new(control))
+        .add_service(Named::<ControlServer<()>, _>::new(services.clone()))
         .add_service(Named::<AlertsServer<()>, _>::new(services.clone()))
         .add_service(Named::<SecretsServer<()>, _>::new(services.clone()))
         .add_service(Named::<CertificatesServer<()>, _>::new(services.clone()))
@@ -141,7 +143,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     stop.cancel();
     tokio::join!(agent.shut_down(), docker.join_all());
     if ending == Ending::Host {
-        shutdown::keeping_systemd_waiting("stopping containers", rcon_agent::operations::stop_containers(&engine)).await;
+        shutdown::keeping_systemd_waiting("stopping containers", rcon_operations::stop_containers(&engine)).await;
     }
     engine.close().await;
     local.await?.context("the local socket failed")
@@ -177,6 +179,7 @@ async fn open_engine(config: &Config) -> anyhow::Result<Engine> {
     DataMount::watch_existing(&mut mounts)?;
     DataMount::check_all(&mounts)?;
     refuse_outdated_copy(&config.data_dir, &config.run_dir)?;
+    migrate::stored_files(&config.data_dir)?;
     for directory in [&config.data_dir, &config.run_dir] {
         make_directory(directory)?;
     }
@@ -235,13 +238,4 @@ fn remapped(config: &Config, setting: &str) -> anyhow::Result<Remap> {
 fn cgroup_version() -> &'static str {
     let unified = fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").is_ok_and(|controllers| controllers.contains("memory"));
     if unified { "2" } else { "1" }
-}
-
-#[cfg(test)]
-mod tests {
-    /// Compiles only while the method is public, with the one argument that it has in release cfc7348.
-    #[test]
-    fn another_crate_can_fill_the_diagnosis_service() {
-        let _fill = |service: &rcon_agent::DiagnosisService, parts| service.fill(parts);
-    }
 }

@@ -15,7 +15,6 @@
 
 mod attributes;
 mod config;
-mod control;
 mod daemon;
 mod data_mount;
 mod docker_sockets;
@@ -28,6 +27,7 @@ mod locking;
 mod log_escape;
 mod log_limit;
 mod logging;
+mod migrate;
 mod node;
 mod reference;
 mod remap;

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::{
-    service::{logs::has_started, ports, words},
-    text::id_text,
-};
+use rcon_compat::service::{logs::has_started, ports};
 use rcon_proto::v1;
+use rcon_rules::{service::words, text::id_text};
 use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
 use serde::Serialize;
 
@@ -142,7 +140,7 @@ pub struct Task {
     /// Whether it is pending because of a volume. Its error then includes the remedy.
     #[serde(skip)]
     pub waits_for_volume: bool,
-    /// The parts of its error while it is pending, unless the manager is too old to send them.
+    /// The parts of its error while it is pending.
     #[serde(skip)]
     pub pending: Option<v1::PendingDetail>,
     /// How many tasks before it crashed in a row.

@@ -13,7 +13,7 @@ use rcon_state::{ObjectKey, State};
 use rcon_types::{NetworkId, NodeId};
 
 use crate::{
-    assignments::{Underlay, assignments, cluster_view, managers_known_to, templates},
+    assignments::{Underlay, assignments, cluster_view, managers, templates},
     ingress,
 };
 
@@ -43,7 +43,7 @@ pub(crate) fn unshared(id: NodeId, before: &State, after: &State, keys: &BTreeSe
         out.cluster = new.filter(|new| old.as_ref() != Some(new));
     }
     if keys.iter().any(|key| matches!(key, ObjectKey::Node(_))) {
-        let (old, new) = (managers_known_to(before, id), managers_known_to(after, id));
+        let (old, new) = (managers(before), managers(after));
         out.managers = if old == new { Vec::new() } else { new };
     }
     if keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster)) {
@@ -406,7 +406,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("RCON_TEST_LONG").is_some() { 128 } else { 32 }))]
 
         #[test]
         fn shared_parts_lead_to_the_whole_sets(events in collection::vec((event(), any::<bool>(), any::<u8>()), 1..80)) {

@@ -34,7 +34,7 @@ pub fn requested_key() -> RequestedKey {
 pub fn description(number: u8) -> v1::NodeDescription {
     v1::NodeDescription {
         hostname: format!("h{number}"),
-        feature_level: rcon_proto::levels::feature_level(),
+        feature_level: rcon_proto::format::CURRENT,
         data_address: vec![192, 168, 0, number].into(),
         underlay_mtu: 1500,
         wireguard_public_key: vec![number; 32].into(),
@@ -168,6 +168,12 @@ impl Fixture {
     pub fn stop_task(&mut self, id: TaskId) {
         let set = v1::SetDesiredState { task_id: convert::id_bytes(id), state: v1::TaskState::Shutdown.into() };
         self.apply(vec![v1::op::Op::SetDesiredState(set)]);
+    }
+
+    /// Has a node say that its program has this format.
+    pub fn set_format(&mut self, id: NodeId, feature_level: u32) {
+        let description = self.state.node(id).unwrap().description.clone().map(|old| v1::NodeDescription { feature_level, ..old });
+        self.apply(vec![v1::op::Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(id), description })]);
     }
 
     pub fn set_role(&mut self, id: NodeId, role: Role) {

@@ -104,6 +104,14 @@ impl Replica {
         Ok(self.consensus.read().await?)
     }
 
+    /// Returns when the state has the current format.
+    ///
+    /// # Errors
+    /// While the managers are being upgraded, as a change of a specification would.
+    pub async fn require_migrated(&self) -> Result<(), Failure> {
+        Ok(self.consensus.require_migrated().await?)
+    }
+
     /// Proposes operations that rely on what was read in `state`, and waits until they are applied here.
     ///
     /// # Errors
@@ -157,7 +165,7 @@ impl Replica {
 
 /// The heartbeat interval that the nodes of a state are told.
 pub fn heartbeat_interval(state: &State) -> Interval {
-    Interval::of_cluster(state.node_count(), state.feature_level())
+    Interval::of_cluster(state.node_count())
 }
 
 /// What came of a change.

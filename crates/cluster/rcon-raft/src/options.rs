@@ -1,6 +1,6 @@
 //! How a manager's consensus is set up.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc};
 
 use rcon_identity::Lock;
 use rcon_types::NodeId;
@@ -69,14 +69,6 @@ impl Default for Timing {
             entries_kept: 5_000,
             digest_every: 4_096,
         }
-    }
-}
-
-impl Timing {
-    /// The silence after which a peer counts as unreachable: two elections and a half.
-    #[must_use]
-    pub const fn unreachable_after(&self) -> Duration {
-        Duration::from_millis(self.election_max_ms * 5 / 2)
     }
 }
 

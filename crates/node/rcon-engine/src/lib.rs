@@ -31,7 +31,6 @@ mod layout;
 mod limits;
 mod lock;
 mod log;
-mod mountinfo;
 mod mounts;
 mod names;
 mod overlay;
@@ -72,9 +71,10 @@ use rcon_image::remove_tree;
 pub use archive::{ArchiveInput, ArchiveOutput};
 pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
+pub use engine::migrate;
 pub use engine::{
-    ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, KeptFiles, PrunedVolumes,
-    ReadFiles, RemovalCondition, WaitCondition, directory_bytes, remove_directory,
+    CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, KeptFiles, PrunedVolumes, ReadFiles,
+    RemovalCondition, WaitCondition, directory_bytes, remove_directory,
 };
 pub use error::EngineError;
 pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};

@@ -43,7 +43,7 @@ pub struct DoctorFlags {
     #[arg(long, value_enum, default_value_t)]
     format: Format,
     /// The control, VXLAN and WireGuard ports of the cluster that this host is about to join
-    // `swarm provision` sets the variable, which older releases ignore.
+    // `swarm provision` sets the variable.
     #[arg(long, hide = true, env = "RCON_CLUSTER_PORTS", value_delimiter = ',')]
     cluster_ports: Vec<u16>,
 }
@@ -122,7 +122,7 @@ fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>, ports
     }
     findings.push(conntrack::finding());
     findings.push(standby::finding(&config.data_dir));
-    findings.push(builder::finding(config.names_builder));
+    findings.push(builder::finding());
     for finding in daemon.findings() {
         // The daemon warns of a firewall once for each network.
         if findings.iter().all(|known| known.message != finding.message) {

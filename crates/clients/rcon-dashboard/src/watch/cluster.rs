@@ -3,22 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use rcon_clock::now_ms;
+use rcon_health::{
+    cluster::{Cluster, Host, Node, Status},
+    network::Network,
+    route::{Certificate, Route},
+    service::{Service, Task},
+    state,
+};
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    daemon::Daemon,
-    hub::Hub,
-    limits,
-    model::{
-        cluster::{Cluster, Host, Node, Status},
-        events,
-        network::Network,
-        route::{Certificate, Route},
-        service::{Service, Task},
-        state,
-    },
-};
+use crate::{daemon::Daemon, hub::Hub, limits, model::events};
 
 pub async fn run(hub: &Hub) {
     let mut poller = Poller { daemon: &hub.daemon, refreshed: Instant::now(), safeguards_due: Instant::now(), backoff: limits::RETRY };
@@ -91,7 +86,7 @@ impl Poller<'_> {
         let views = self.daemon.nodes().await?;
         let nodes = views.iter().map(Node::from).collect();
         let mut after = Cluster { status: Status::Manager, host, error: None, revision, nodes, ..before.clone() };
-        if revision != before.revision || revision == 0 || !before.has_quorum() || before.tasks.iter().any(Task::is_starting) {
+        if revision != before.revision || !before.has_quorum() || before.tasks.iter().any(Task::is_starting) {
             let (services, tasks, networks) = tokio::try_join!(self.daemon.services(), self.daemon.tasks(), self.daemon.networks())?;
             after.services = services.iter().map(|service| Service::new(service, &views)).collect();
             after.tasks = tasks.iter().map(Task::from).collect();

@@ -8,14 +8,10 @@ use rcon_compat::{
     image::api::AuthConfig,
     policy,
     swarm::{Converted, ServiceSpec, service_document},
-    text::id_text,
 };
-use rcon_proto::{
-    levels::feature_level,
-    services::registry_host,
-    v1::{self, read_cluster_request::Query as Read},
-};
-use rcon_types::id::ServiceKind;
+use rcon_proto::v1::{self, read_cluster_request::Query as Read};
+use rcon_rules::text::id_text;
+use rcon_types::{id::ServiceKind, registry::registry_host};
 use serde_json::{Value, json};
 
 use super::{
@@ -132,7 +128,6 @@ pub async fn update(
         service: id,
         spec_version: based_on,
         login: login(&headers, &spec),
-        client_feature_level: feature_level(),
         spec: Some(spec),
         ..Default::default()
     };

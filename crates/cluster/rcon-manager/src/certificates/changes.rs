@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use rcon_acme::{Bundle, schedule};
 use rcon_proto::{
-    certificates::{CERTIFICATES_LEVEL, check_name},
+    certificates::check_name,
     convert,
     secrets::{self, SecretId},
     v1::{self, CertificateProblemKind as Kind, CertificateSource, SecretKind, op::Op},
 };
 use rcon_rules::text::time_text;
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::views::{Views, acme_settings, no_email};
-use crate::{feature_level::require_level, replica::Change, secrets::put};
+use crate::{replica::Change, secrets::put};
 
 /// The label of a certificate's secret; its value is the certificate's name.
 const SECRET_LABEL: &str = "rcon.certificate";
@@ -29,7 +29,6 @@ pub(super) fn create(
     secret_id: SecretId,
     now_ms: u64,
 ) -> Result<Option<Change>, Failure> {
-    require_level(state, CERTIFICATES_LEVEL, "store certificates")?;
     let name = &request.name;
     check_name(name).map_err(|rule| Failure::new(FailureKind::InvalidArgument, rule))?;
     if !request.replace && state.certificate(name).is_some_and(|old| old.issued.is_some()) {
@@ -56,7 +55,7 @@ pub(super) fn uploaded(state: &State, name: &str, bundle: &Bundle) -> Option<v1:
 
 /// Writes a certificate with a new chain from the CA or from a job.
 pub(crate) fn store(state: &State, certificate: v1::Certificate, pem: &str, new_id: SecretId, now_ms: u64) -> Result<Change, Failure> {
-    let skip_services = state.certificate(&certificate.name).and_then(secret_id).map(|id| paused_services(state, id)).unwrap_or_default();
+    let skip_services = state.certificate(&certificate.name).and_then(secret_id).map(|id| held_services(state, id)).unwrap_or_default();
     write(state, certificate, NewChain { pem, new_id, skip_services }, now_ms)
 }
 
@@ -84,22 +83,26 @@ fn write(state: &State, mut certificate: v1::Certificate, chain: NewChain<'_>, n
     Ok(Change::new(decision.op.map(Op::PutSecret).into_iter().chain([Op::PutCertificate(certificate)]).collect()))
 }
 
-/// The services with a secret whose update has paused while older tasks still serve. A new version would continue that update, and so
-/// replace tasks that work with ones that failed, at a time when nobody is watching.
-fn paused_services(state: &State, secret: SecretId) -> Vec<String> {
-    let mut names = Vec::new();
-    for (id, service) in state.services_of_secret(secret) {
-        let update = service.status.as_ref().and_then(|status| status.update.as_ref());
-        let is_paused = update.is_some_and(|update| matches!(update.state(), v1::UpdateState::Paused | v1::UpdateState::RollbackPaused));
-        if is_paused && state.tasks_of_service(id).any(|(_, task)| task.is_serving() && !rcon_planner::is_current(state, service, task)) {
-            names.extend(service.spec.as_ref().map(|spec| spec.name.clone()));
-        }
-    }
-    names
+/// The services that keep their version of a secret when it is renewed. The routes must get the new chain all the same.
+fn held_services(state: &State, id: SecretId) -> Vec<String> {
+    let next_version = state.secret(id).map_or(0, |secret| secret.data_version) + 1;
+    let held = state.services_of_secret(id).filter_map(|(service_id, service)| {
+        let spec = service.spec.as_ref()?;
+        let is_refused = rcon_planner::outdated::check_update(state, service, &spec.with_secret_version(id, next_version)).is_err();
+        (is_refused || is_paused(state, service_id, service)).then(|| spec.name.clone())
+    });
+    held.collect()
+}
+
+/// Whether an update has paused while older tasks still serve. A new version would continue that update, and so replace tasks that work
+/// with ones that failed, at a time when nobody is watching.
+fn is_paused(state: &State, id: ServiceId, service: &v1::Service) -> bool {
+    let update = service.status.as_ref().and_then(|status| status.update.as_ref());
+    update.is_some_and(|update| matches!(update.state(), v1::UpdateState::Paused | v1::UpdateState::RollbackPaused))
+        && state.tasks_of_service(id).any(|(_, task)| task.is_serving() && !rcon_planner::is_current(state, service, task))
 }
 
 pub(super) fn renew(state: &State, name: &str, now_ms: u64) -> Result<Option<Change>, Failure> {
-    require_level(state, CERTIFICATES_LEVEL, "order certificates")?;
     let views = Views::of(state, now_ms);
     let view = views.inspect(name)?;
     let refusal = |why: &str| Failure::new(FailureKind::FailedPrecondition, format!("certificate `{name}` cannot be renewed: {why}"));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_proto::{
     convert,
-    secrets::{self, SECRETS_LEVEL, SecretId, TEMPLATE_DRIVER},
+    secrets::{self, SecretId, TEMPLATE_DRIVER},
     v1::{self, PutMode, SecretKind, ServiceChange},
 };
 use rcon_rules::secret::template;
@@ -12,7 +12,7 @@ use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
 use super::known_kind;
-use crate::{feature_level::require_level, version};
+use crate::version;
 
 pub(crate) struct Decision {
     pub id: SecretId,
@@ -24,7 +24,6 @@ pub(crate) struct Decision {
 
 /// `new_id` is for a secret that does not exist yet.
 pub(crate) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: SecretId, now_ms: u64) -> Result<Decision, Failure> {
-    require_level(state, SECRETS_LEVEL, "store secrets and configs")?;
     let kind = known_kind(request.kind)?;
     let mode = PutMode::try_from(request.mode).map_err(|_| invalid("this version does not know that mode"))?;
     let (id, old) = find(state, kind, mode, &request.name)?.map_or((new_id, None), |(id, old)| (id, Some(old)));
@@ -66,8 +65,10 @@ pub(crate) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: Secr
         if request.skip_services.contains(&spec.name) {
             op.skipped_services.push(service.id.clone());
         } else {
-            op.updated_services.push(status_after(service, &spec.with_secret_version(id, next_version), now_ms));
-            response.updated_services.push(spec.name.clone());
+            let spec = spec.with_secret_version(id, next_version);
+            rcon_planner::outdated::check_update(state, service, &spec)?;
+            op.updated_services.push(status_after(service, &spec, now_ms));
+            response.updated_services.push(spec.name);
         }
     }
     response.updated_services.sort();

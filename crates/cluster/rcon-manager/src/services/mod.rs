@@ -3,7 +3,6 @@
 mod changes;
 pub(crate) mod cluster_ports;
 mod enforcement;
-mod older_clients;
 mod policy_warnings;
 mod preview;
 mod rolled_back;
@@ -52,6 +51,8 @@ impl ServicesHandler for ServicesApi {
 
     async fn validate(&self, request: Request<v1::ValidateServicesRequest>) -> Result<Response<Self::ValidateStream>, Status> {
         let at = self.gate.admit(&table::VALIDATE_SERVICES, &request).await?;
+        // A deploy builds and copies images between its validation and its first transaction.
+        at.shared.replica.require_migrated().await.map_err(refused)?;
         let state = at.shared.replica.read().await.map_err(refused)?;
         batches::respond(validate::validate(&state, request.into_inner()))
     }
@@ -136,11 +137,6 @@ impl ServicesHandler for ServicesApi {
             at.shared.dns_records.check(&mut listed.routes).await;
         }
         batches::respond(listed)
-    }
-
-    async fn volume_moved(&self, request: Request<v1::VolumeMovedRequest>) -> Result<Response<v1::VolumeMovedResponse>, Status> {
-        let at = self.gate.admit(&table::VOLUME_MOVED, &request).await?;
-        reply(volumes::moved(&at.shared, &request.into_inner()).await)
     }
 
     type ListVolumesStream = Batches<v1::ListVolumesResponse>;

@@ -6,10 +6,11 @@ use rcon_proto::{
     Message,
     assignments::{apply_delta, parts::expand},
     convert,
+    format::PREVIOUS,
     pieces::Assembly,
     v1::{self, session_down::Down, session_up::Up},
 };
-use rcon_rpc::tonic::Streaming;
+use rcon_rpc::{batches::collect, tonic::Streaming};
 use rcon_types::{EndpointId, FailureKind, NodeId, NodeState};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -112,7 +113,7 @@ async fn a_node_gets_its_set_and_then_what_changes() {
 
     let view = eventually("the node's applied revision is seen", || async {
         session.beat().await;
-        let view = host.control().inspect_network(v1::NetworkReference { network: "backend".to_owned() }).await.unwrap().into_inner();
+        let view = collect(host.control().stream_network(v1::NetworkReference { network: "backend".to_owned() })).await.unwrap();
         (view.applied_revisions == [session.set.revision] || view.applied_revisions.first().is_some_and(|r| *r > session.set.revision))
             .then_some(view)
     })
@@ -256,7 +257,7 @@ async fn a_removed_node_is_told_and_stays_out() {
 async fn a_worker_leaves_by_itself_and_administers_nothing() {
     let host = Host::init().await;
     let two = host.join("h2", &host.worker_token).await.unwrap();
-    let refused = failure(two.control().list_nodes(v1::ListNodesRequest::default()).await);
+    let refused = failure(two.control().stream_nodes(v1::StreamNodesRequest::default()).await);
     assert_eq!(refused.kind, FailureKind::PermissionDenied);
     assert!(refused.hint.unwrap().contains(&format!("h1 ({})", host.address)));
     two.sessions().leave(v1::LeaveRequest { force: false }).await.unwrap();
@@ -423,7 +424,7 @@ async fn a_session_gets_shared_parts_and_may_confirm_later_when_the_cluster_grow
     let host = Host::init().await;
     with_network(&host, true).await;
     let two = host.join("h2", &host.worker_token).await.unwrap();
-    let mut session = Session::open(&two, v1::Hello { accepts_parts: true, ..Default::default() }).await;
+    let mut session = Session::open(&two, v1::Hello::default()).await;
     session.until("the full set", |set| set.node.is_some()).await;
     let create = |number: u16| {
         let description = Some(v1::NodeDescription { hostname: format!("n{number}"), ..Default::default() });
@@ -480,5 +481,24 @@ async fn the_tasks_that_a_reboot_has_ended_are_stored_before_their_node_is_ready
     assert!(!session.set.tasks.iter().any(v1::Task::is_serving), "the session began before the report was stored");
     host.until("h2 is ready", |_| state_of(&host, two.node_id()) == NodeState::Ready).await;
     assert_eq!(host.state().task(id).unwrap().state(), v1::TaskState::Failed);
+    host.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_the_previous_format_gets_a_session_and_an_older_one_does_not() {
+    let host = Host::init().await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let described = |feature_level| v1::NodeDescription { feature_level, ..description("h2", &host.address) };
+    let hello = |feature_level| v1::Hello { description: Some(described(feature_level)), ..Default::default() };
+
+    let mut refused = Session::open(&two, hello(PREVIOUS - 1)).await;
+    let status = timeout(DEADLINE, refused.down.message()).await.unwrap().unwrap_err();
+    let expected = rcon_state::migrate::check_session(&described(PREVIOUS - 1)).unwrap_err();
+    assert_eq!(rcon_rpc::status_to_failure(status).message, expected.message);
+    assert_ne!(state_of(&host, two.node_id()), NodeState::Ready);
+
+    let mut session = Session::open(&two, hello(PREVIOUS)).await;
+    let is_stored = |node: &v1::Node| node.description == Some(described(PREVIOUS)) && node.state() == v1::NodeState::Ready;
+    session.until("it is ready, with its description", |set| set.node.as_ref().is_some_and(is_stored)).await;
     host.shutdown().await;
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{
     v1::{self, Availability, PendingDetail},
-    volumes::{MAY_BE_EMPTY_LABEL, VOLUMES_LEVEL},
+    volumes::MAY_BE_EMPTY_LABEL,
 };
 use rcon_state::State;
 use rcon_types::NodeId;
@@ -17,7 +17,7 @@ use super::{
     tasks::is_down,
 };
 use crate::{
-    constraint,
+    constraint, outdated,
     pending_detail::{no_node, waiting},
     scheduler::check_node,
 };
@@ -36,7 +36,6 @@ impl Advice<'_> {
     /// `None` for what the leader is about to resolve.
     pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<PendingDetail> {
         Some(match obstacle {
-            Obstacle::Migrating => return None,
             Obstacle::Replication { name, node, .. } if self.is_gone(*node) => self.on_lost_node(name, *node),
             Obstacle::Replication { why, .. } if why.is_empty() => return None,
             Obstacle::Replication { name, why, .. } => waiting(format!("volume `{name}` {why}")),
@@ -220,9 +219,7 @@ impl Advice<'_> {
         };
         let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
         // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.
-        let is_accepted = |target: &NodeId| {
-            state.feature_level() < VOLUMES_LEVEL || super::begin_move(state, name, &node.to_string(), *target, 0).is_ok()
-        };
+        let is_accepted = |target: &NodeId| super::begin_move(state, name, &node.to_string(), *target, 0).is_ok();
         let is_free = |target: &NodeId| {
             is_movable
                 && state.reported_volume(name, *target).is_none_or(|there| !there.has_data() && state.volume_copy(name, node).is_some())
@@ -230,6 +227,9 @@ impl Advice<'_> {
         };
         let target = targets.iter().copied().filter(is_free).take(TRIED_DESTINATIONS).find(is_accepted);
         let mut remedies = Vec::new();
+        if state.node(node).is_some_and(|node| outdated::is_outdated(state, node)) {
+            remedies.push(outdated::remedy(state, &[host.as_str()]));
+        }
         let has_standby = state.replication_of(name, node).is_some_and(|record| record.standby().is_some());
         if has_standby && state.node(node).is_some_and(|node| node.availability() == Availability::Drain) {
             remedies.push("wait until the volume has moved to its standby".to_owned());
@@ -251,7 +251,7 @@ impl Advice<'_> {
             let other = self.name(name, *other);
             remedies.push(format!("make room for a move by deleting the old copy with `rconctl volume rm --node {other} {name}`"));
         }
-        if target.is_none() && !targets.is_empty() && (!others.is_empty() || why.is_none()) && state.feature_level() >= VOLUMES_LEVEL {
+        if target.is_none() && !targets.is_empty() && (!others.is_empty() || why.is_none()) {
             remedies.push(format!("give this service a new, empty volume with `rconctl volume forget{option} --service {service} {name}`"));
         }
         if remedies.is_empty() {
@@ -276,7 +276,7 @@ impl Advice<'_> {
         if self.state.volume_inventory(node).is_none() {
             return no_node(
                 &format!("the slot needs a new volume `{name}`, and node {host} may still have an old one"),
-                "upgrade rcond there, so that it reports its volumes: `rconctl node ls` shows its version".to_owned(),
+                "start rcond there, so that it reports its volumes: `rconctl node ls` shows its status".to_owned(),
             );
         }
         if self.state.reported_volume(name, node).is_none_or(|there| !there.has_files())
@@ -319,9 +319,6 @@ impl Advice<'_> {
     /// How to go on without the copy on this node.
     fn replacement(&self, name: &str, lost: NodeId) -> String {
         let state = self.state;
-        if state.feature_level() < VOLUMES_LEVEL {
-            return format!("upgrade rcond on all managers (`rconctl node ls` shows their versions) to be able to replace volume `{name}`");
-        }
         if let Some(advice) = super::standby::promotion_advice(state, name, lost) {
             return advice;
         }

@@ -6,7 +6,7 @@ use rcon_proto::{
     volumes::{MAY_BE_EMPTY_LABEL, is_bind},
 };
 use rcon_rules::task_template::{TaskContext, volume_name};
-use rcon_state::State;
+use rcon_state::{State, migrate};
 use rcon_types::{NodeId, ServiceId, TemplateId, VolumeName};
 
 /// The usual way to give each replica a volume of its own.
@@ -66,13 +66,13 @@ pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: O
             continue;
         }
         let Some((name, pattern)) = expand(state, template, &volume.name, slot, node) else { continue };
-        let standby = volume.replication().ok().flatten().filter(|_| state.has_copy_ids());
+        let standby = volume.replication().ok().flatten();
         match volumes.iter_mut().find(|known| known.name == name) {
             Some(known) => (known.writable, known.standby) = (known.writable || !mount.read_only, known.standby.or(standby)),
             None => {
                 let is_bind = volume.is_external() && !volume.is_shared() && tracks_bind(state, &name);
                 let (declared_external, source) = (volume.is_external() && !is_bind, volume.name.clone());
-                let may_be_empty = state.has_copy_ids() && volume.has_flag(MAY_BE_EMPTY_LABEL);
+                let may_be_empty = volume.has_flag(MAY_BE_EMPTY_LABEL);
                 volumes.push(SlotVolume {
                     name,
                     pattern,
@@ -95,12 +95,11 @@ fn has_writer(state: &State, source: &str) -> bool {
         || mounts.any(|(mount, volume)| !mount.read_only && volume.name == source)
 }
 
-/// Nodes before feature level 7 report a bound directory as external, and say nothing of its files.
+/// False while a bound directory is known only as an external volume, which says nothing of its files.
 fn tracks_bind(state: &State, name: &str) -> bool {
-    state.has_copy_ids()
-        && (state.volume_copies(name).any(|(_, copy)| copy.had_files)
-            || state.reported_volumes(name).any(|(_, volume)| volume.has_files())
-            || !state.reported_volumes(name).any(|(_, volume)| volume.is_external()))
+    state.volume_copies(name).any(|(_, copy)| copy.had_files)
+        || state.reported_volumes(name).any(|(_, volume)| volume.has_files())
+        || !state.reported_volumes(name).any(|(_, volume)| volume.is_external())
 }
 
 /// The volumes of a task that has a node.
@@ -108,12 +107,20 @@ pub(super) fn of_task(state: &State, task: &v1::Task) -> Vec<SlotVolume> {
     state.template_of(task).map(|template| of_slot(state, template, task.slot, task.node())).unwrap_or_default()
 }
 
+/// The edits that a migrated state needs before its volumes can be planned. Usually none.
+pub(crate) fn migration(state: &State) -> Vec<v1::EditVolumes> {
+    migrate::replace_pins(state, &|template, slot, node| {
+        let local = of_slot(state, template, slot, node).into_iter().filter(|volume| !volume.declared_external);
+        local.map(|volume| (volume.name, volume.pattern)).collect()
+    })
+}
+
 /// The template of new tasks of the service with this name.
 pub(super) fn current_template<'a>(state: &'a State, service: &str) -> Option<&'a v1::Template> {
     template_of(state, state.service_by_name(service)?)
 }
 
-pub(super) fn template_of(state: &State, service: ServiceId) -> Option<&v1::Template> {
+fn template_of(state: &State, service: ServiceId) -> Option<&v1::Template> {
     state.template(TemplateId::from_slice(&state.service(service)?.template_id).ok()?)
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     convert,
-    services::{DEFAULT_TASK_HISTORY, SAFE_UPDATES_LEVEL, endpoint_id},
+    services::{DEFAULT_TASK_HISTORY, endpoint_id},
     v1::{self, TaskState},
 };
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId};
@@ -15,6 +15,7 @@ use crate::{
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_SERVICE_PORTS, MAX_STATUS_TEXT},
+    migrate::{Rule, is_outdated},
     workloads::TaskIds,
 };
 
@@ -35,7 +36,7 @@ impl Transition {
         if asked.sequence != newest + 1 || lost_node || self.state.task(id).is_some() {
             return Ok(());
         }
-        let names_template = !asked.template_id.is_empty() && self.state.feature_level() >= SAFE_UPDATES_LEVEL;
+        let names_template = !asked.template_id.is_empty() && self.state.follows(Rule::SafeUpdates);
         if names_template && self.state.template_of(asked).is_none_or(|template| template.service_id != service.id) {
             return Ok(());
         }
@@ -194,7 +195,14 @@ impl Transition {
     /// Deletes the oldest finished tasks of a slot that has more than the limit. The newest task always stays.
     fn trim_history(&mut self, service: ServiceId, slot: Slot) -> Result<(), Halt> {
         let limit = self.state.cluster().and_then(|cluster| cluster.task_history_limit).unwrap_or(DEFAULT_TASK_HISTORY).max(1);
-        let beyond = self.state.tasks_of_slot(service, slot).rev().skip(limit as usize);
+        // An outdated node gets only what it has run, and the history is the record of that.
+        let is_on_outdated_node = |task: &v1::Task| {
+            let node = task.node().and_then(|id| self.state.node(id)).filter(|_| self.state.follows(Rule::OutdatedHistory));
+            node.is_some_and(|node| is_outdated(&self.state, node))
+        };
+        let last_assigned = self.state.tasks_of_slot(service, slot).rfind(|(_, task)| task.assigned_ms != 0);
+        let kept = last_assigned.filter(|(_, task)| is_on_outdated_node(task)).map(|(id, _)| id);
+        let beyond = self.state.tasks_of_slot(service, slot).rev().skip(limit as usize).filter(|(id, _)| Some(*id) != kept);
         let old: Vec<v1::Task> = beyond.filter(|(_, task)| task.state().is_finished()).map(|(_, task)| task.clone()).collect();
         old.iter().try_for_each(|task| self.delete_task(task))
     }
@@ -204,16 +212,6 @@ impl Transition {
         self.dirty.keys.insert(ObjectKey::Task(ids.task));
         self.state.workloads.write_task(ids, None);
         self.collect_template(ids.service, ids.template);
-        Ok(())
-    }
-
-    /// A rejected task has left no data, so the pin that it made need not keep its slot on a node that cannot run it.
-    fn unpin_unused(&mut self, task: &v1::Task) -> Result<(), Halt> {
-        if task.pinned_slot {
-            let service = TaskIds::of(task)?.service;
-            self.state.workloads.pins.remove(&(service, task.slot));
-            self.pins_changed(service);
-        }
         Ok(())
     }
 }

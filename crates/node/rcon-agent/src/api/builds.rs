@@ -3,6 +3,7 @@
 use std::future::ready;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use rcon_operations::{Session, Source};
 use rcon_proto::v1::{self, build_request::Part};
 use rcon_rpc::{
     batches,
@@ -12,27 +13,15 @@ use rcon_rpc::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::wire::{Replies, Reply, confirmed_upload, incoming, missing_head, reply_stream};
-use crate::operations::{self, Session, Source};
+use super::wire::{Replies, Reply, incoming, missing_head, reply_stream};
 
 /// Requests to the client that may wait.
 const REQUESTS: usize = 4;
 
 /// Image builds on this host over gRPC.
-pub struct BuildsService(pub operations::Builds);
+pub struct BuildsService(pub rcon_operations::Builds);
 
 impl BuildsHandler for BuildsService {
-    type BuildStream = Replies<v1::BuildUpdate>;
-
-    async fn build(&self, request: Request<Streaming<v1::BuildRequest>>) -> Reply<Self::BuildStream> {
-        let mut messages = request.into_inner();
-        let head = head(&mut messages).await?;
-        let data = |message: v1::BuildRequest| if let Some(Part::Data(data)) = message.part { Some(data) } else { None };
-        let (builds, mut context) = (self.0.clone(), confirmed_upload(messages, data));
-        let started = Box::pin(async move { builds.start(head, &mut context).await });
-        reply_stream(Ok(stream::once(started).try_flatten().boxed()))
-    }
-
     type BuildSessionStream = Replies<v1::BuildUpdate>;
 
     async fn build_session(&self, request: Request<Streaming<v1::BuildRequest>>) -> Reply<Self::BuildSessionStream> {

@@ -2,16 +2,15 @@
 
 use rcon_proto::v1::{self, stream_up::Up};
 use rcon_rpc::{
-    batches, failure_to_status,
-    tonic::{Request, Response, Streaming},
+    batches,
+    tonic::{Request, Streaming},
     v1::containers_server::ContainersHandler,
 };
 
 use super::wire::{Replies, Reply, incoming, missing_head, reply, reply_stream};
-use crate::operations;
 
 /// Containers of this host over gRPC.
-pub struct ContainersService(pub operations::Containers);
+pub struct ContainersService(pub rcon_operations::Containers);
 
 impl ContainersHandler for ContainersService {
     async fn create(&self, request: Request<v1::CreateContainerRequest>) -> Reply<v1::CreateContainerResponse> {
@@ -22,14 +21,6 @@ impl ContainersHandler for ContainersService {
     async fn start(&self, request: Request<v1::ContainerReference>) -> Reply<v1::StartContainerResponse> {
         self.0.record_origin(request.extensions().get(), "start", Some(&request.get_ref().container));
         reply(self.0.start(&request.into_inner().container).await)
-    }
-
-    async fn list(&self, request: Request<v1::ListContainersRequest>) -> Reply<v1::ListContainersResponse> {
-        let all = request.into_inner().all;
-        let mut list = self.0.list(&v1::StreamContainersRequest { all, ..Default::default() }).map_err(failure_to_status)?;
-        // Unlike `StreamList`, this route does not count a container that waits for its restart as running.
-        list.containers.retain(|container| all || container.state() != v1::ContainerState::Restarting);
-        Ok(Response::new(list))
     }
 
     type StreamListStream = Replies<v1::ListContainersResponse>;
@@ -79,18 +70,10 @@ impl ContainersHandler for ContainersService {
         reply(self.0.update(request.into_inner()).await)
     }
 
-    async fn stats(&self, request: Request<v1::StatsRequest>) -> Reply<v1::StatsResponse> {
-        reply(self.0.stats(request.into_inner()).await)
-    }
-
     type StreamStatsStream = Replies<v1::StatsResponse>;
 
     async fn stream_stats(&self, request: Request<v1::StatsRequest>) -> Reply<Self::StreamStatsStream> {
         batches::respond(self.0.stats(request.into_inner()).await)
-    }
-
-    async fn processes(&self, request: Request<v1::ProcessesRequest>) -> Reply<v1::ProcessesResponse> {
-        reply(self.0.processes(request.into_inner()).await)
     }
 
     type StreamProcessesStream = Replies<v1::ProcessesResponse>;

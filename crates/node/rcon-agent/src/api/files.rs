@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply, reply_stream};
-use crate::operations;
 
 /// Files of this host's containers over gRPC.
-pub struct FilesService(pub operations::Containers);
+pub struct FilesService(pub rcon_operations::Containers);
 
 impl FilesHandler for FilesService {
     async fn stat(&self, request: Request<v1::FilePath>) -> Reply<v1::FileView> {
@@ -34,10 +33,6 @@ impl FilesHandler for FilesService {
         self.0.record_origin(extensions.get(), "copy in", Some(head.into.as_ref().map_or("", |into| into.container.as_str())));
         let data = |message: v1::WriteFilesRequest| if let Some(Part::Data(data)) = message.part { Some(data) } else { None };
         reply(self.0.write_files(head, confirmed_upload(messages, data)).await.map(|()| v1::WriteFilesResponse {}))
-    }
-
-    async fn diff(&self, request: Request<v1::DiffRequest>) -> Reply<v1::DiffResponse> {
-        reply(self.0.diff(&request.into_inner().container).await)
     }
 
     type StreamDiffStream = Replies<v1::DiffResponse>;

@@ -8,10 +8,9 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, reply, reply_stream};
-use crate::operations;
 
 /// The host as a whole over gRPC.
-pub struct SystemService(pub operations::System);
+pub struct SystemService(pub rcon_operations::System);
 
 impl SystemHandler for SystemService {
     async fn info(&self, _: Request<v1::InfoRequest>) -> Reply<v1::InfoResponse> {
@@ -30,10 +29,6 @@ impl SystemHandler for SystemService {
 }
 
 impl DiskUsageHandler for SystemService {
-    async fn measure(&self, request: Request<v1::MeasureRequest>) -> Reply<v1::MeasureResponse> {
-        reply(self.0.disk_usage(request.into_inner()).await)
-    }
-
     type StreamMeasureStream = Replies<v1::MeasureResponse>;
 
     async fn stream_measure(&self, request: Request<v1::MeasureRequest>) -> Reply<Self::StreamMeasureStream> {

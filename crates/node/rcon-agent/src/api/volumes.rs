@@ -9,18 +9,13 @@ use rcon_rpc::{
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply, reply_stream};
-use crate::operations;
 
 /// Volumes over gRPC.
-pub struct VolumesService(pub operations::Volumes);
+pub struct VolumesService(pub rcon_operations::Volumes);
 
 impl VolumesHandler for VolumesService {
     async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Reply<v1::VolumeView> {
         reply(self.0.create(request.into_inner()).await)
-    }
-
-    async fn list(&self, request: Request<v1::ListVolumesRequest>) -> Reply<v1::ListVolumesResponse> {
-        reply(self.0.list(request.into_inner()).await)
     }
 
     type StreamListStream = Replies<v1::ListVolumesResponse>;
@@ -35,10 +30,6 @@ impl VolumesHandler for VolumesService {
 
     async fn remove(&self, request: Request<v1::RemoveVolumeRequest>) -> Reply<v1::RemoveVolumeResponse> {
         reply(self.0.remove_with_warning(request.into_inner()).await)
-    }
-
-    async fn prune(&self, request: Request<v1::PruneVolumesRequest>) -> Reply<v1::PruneVolumesResponse> {
-        reply(self.0.prune(request.into_inner()).await)
     }
 
     type StreamPruneStream = Replies<v1::PruneVolumesResponse>;

@@ -6,7 +6,13 @@ use std::{
 };
 
 use futures::StreamExt;
+use rcon_membership::membership::Membership;
+use rcon_operations::Operations;
 use rcon_proto::{Bytes, v1};
+use rcon_session::{
+    ledger::{Ledger, Validity},
+    reports::Statuses,
+};
 use rcon_types::{ServiceId, TaskId};
 use tokio::{
     sync::watch,
@@ -19,14 +25,6 @@ use super::{
     inputs::{Assigned, Assignment},
     slots::is_leaving,
     worker::Worker,
-};
-use crate::{
-    cluster::membership::Membership,
-    operations::Operations,
-    session::{
-        ledger::{Ledger, Validity},
-        reports::Statuses,
-    },
 };
 
 /// Runs this node's tasks. Dropping it leaves their containers as they are.
@@ -58,16 +56,10 @@ impl Runner {
         let mut withdrawals = executor.membership.withdrawals().watch();
         let mut changes = executor.operations.containers.task_changes();
         let mut leftovers = [executor.operations.containers.tasks(), executor.markers.tasks(), executor.secret_files.tasks()].concat();
-        let mut known_level = None;
         loop {
             let is_valid = *validity.borrow_and_update();
             let set = sets.borrow_and_update().clone();
             self.distribute(&set, is_valid, std::mem::take(&mut leftovers));
-            // What a status may contain depends on the feature level.
-            let level = set.cluster.as_ref().map(|cluster| cluster.feature_level);
-            if std::mem::replace(&mut known_level, level) != level {
-                self.wake(None);
-            }
             loop {
                 tokio::select! {
                     _ = validity.changed() => break,

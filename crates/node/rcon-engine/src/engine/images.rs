@@ -13,17 +13,12 @@ use tokio::{
 };
 
 use crate::{
+    archive::{ArchiveOutput, PIECE_BYTES, PieceWriter},
     engine::{Engine, blocking},
     error::EngineError,
     limits::ARCHIVE_PIECES,
     snapshots::Snapshots,
 };
-
-/// Bytes of an archive that are carried at a time.
-const PIECE_BYTES: usize = 128 * 1024;
-
-/// An archive on its way out. An error is the last piece.
-pub type ArchiveStream = mpsc::Receiver<Result<Bytes, EngineError>>;
 
 impl Engine {
     /// Makes an image of a root file system as a tar stream, plain or compressed with gzip or zstd.
@@ -38,23 +33,11 @@ impl Engine {
         self.feed(archive, move |images, input| Ok(images.import(&request, input)?)).await
     }
 
-    /// Brings the images of an archive, as `save`, `docker save` and others write it.
+    /// Brings the images of an archive, as `save`, `docker save` and others write it. `others` decides about those of other platforms.
     ///
     /// # Errors
-    /// When the archive is bad, or the disk is full; no image is kept then that was not there.
+    /// When the archive is bad, all its images are skipped, or the disk is full; no image is kept then that was not there.
     pub async fn load_images(
-        &self,
-        platform: Platform,
-        archive: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<Vec<Loaded>, EngineError> {
-        self.load_images_with(platform, OtherPlatforms::Load, archive).await
-    }
-
-    /// [`Engine::load_images`], with a choice of what happens to images of other platforms.
-    ///
-    /// # Errors
-    /// Also when all images of the archive are skipped.
-    pub async fn load_images_with(
         &self,
         platform: Platform,
         others: OtherPlatforms,
@@ -65,11 +48,11 @@ impl Engine {
 
     /// Writes images as an archive, as fast as it is taken.
     #[must_use]
-    pub fn save_images(&self, names: Vec<String>) -> ArchiveStream {
+    pub fn save_images(&self, names: Vec<String>) -> ArchiveOutput {
         let (sender, pieces) = mpsc::channel(ARCHIVE_PIECES);
         let images = self.inner.images.clone();
         tokio::task::spawn_blocking(move || {
-            let mut output = io::BufWriter::with_capacity(PIECE_BYTES, PieceWriter(sender.clone()));
+            let mut output = PieceWriter::new(sender.clone());
             let saved = images.save(&names, &mut output).map_err(EngineError::from);
             if let Err(error) = saved.and_then(|()| output.flush().map_err(EngineError::io("send", "the archive"))) {
                 // A reader that has gone needs no reason.
@@ -164,18 +147,5 @@ impl Engine {
 pub(super) fn sweep(snapshots: &Snapshots, images: &ImageStore) {
     if let Err(error) = snapshots.sweep(|layer| images.dirs_of(&[*layer]).iter().all(|dir| dir.exists())) {
         tracing::warn!(error = %error.failure(), "could not remove an unused subvolume; the next start tries again");
-    }
-}
-
-/// The blocking start of a stream.
-struct PieceWriter(mpsc::Sender<Result<Bytes, EngineError>>);
-
-impl Write for PieceWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes))).map_err(|_| io::ErrorKind::BrokenPipe)?;
-        Ok(bytes.len())
-    }
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

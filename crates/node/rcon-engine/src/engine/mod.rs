@@ -17,6 +17,7 @@ mod files;
 mod forwarded_logs;
 mod images;
 mod lost_mounts;
+pub mod migrate;
 mod mount_sources;
 mod mounts;
 mod open;
@@ -75,8 +76,6 @@ use crate::{
     unrecorded::Unrecorded,
     volume::{BindReader, VolumeRecord},
 };
-
-pub use images::ArchiveStream;
 
 pub use builder::{directory_bytes, remove_directory};
 pub use commit::CommitRequest;

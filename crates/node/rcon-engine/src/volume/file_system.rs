@@ -8,12 +8,13 @@ use std::{
 };
 
 use rcon_disk::mounts::{self, Mount};
+use rcon_image::names;
 use rustix::{
     fs::{CWD, Mode, openat},
     mount::{OpenTreeFlags, open_tree},
 };
 
-use super::copy::{DIRECTORY, names};
+use super::copy::DIRECTORY;
 
 /// The types of file systems that several hosts mount at once.
 const SHARED: &str = "nfs nfs4 cifs smb3 ceph gfs2 ocfs2 lustre gpfs beegfs virtiofs 9p fuse.ceph-fuse fuse.gcsfuse fuse.glusterfs \
@@ -58,7 +59,10 @@ mod tests {
 
     #[test]
     fn a_directory_is_on_the_last_of_the_nearest_mounts() {
-        let table = "/dev/a / ext4 rw 0 0\nauto /nas autofs rw 0 0\nnas:/x /nas nfs4 rw 0 0\n/dev/b /big\\040disk xfs rw 0 0\n";
+        let table = r"1 0 8:1 / / rw - ext4 /dev/a rw
+2 1 0:40 / /nas rw - autofs auto rw
+3 2 0:41 / /nas rw - nfs4 nas:/x rw
+4 1 8:2 / /big\040disk rw - xfs /dev/b rw";
         for (directory, point, is_shared) in [("/nasty", "/", false), ("/nas/db", "/nas", true), ("/big disk", "/big disk", false)] {
             assert_eq!(
                 FileSystem::find(&mounts::parse(table), Path::new(directory)),

@@ -1,12 +1,10 @@
 //! `rconctl events`
 
 use clap::Args as ClapArgs;
-use rcon_compat::{
-    event::{Filter, object, text},
-    template::Template,
-};
+use rcon_compat::event::{Filter, object, text};
 use rcon_proto::v1;
 use rcon_rpc::tonic::Request;
+use rcon_rules::template::Template;
 
 use crate::{
     clock,
@@ -34,7 +32,8 @@ pub struct Args {
 
 /// Prints events as they happen, until it is interrupted.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let filter = Filter::parse(&args.filter)?;
+    // Before the daemon is asked, so that a mistake is reported at once.
+    Filter::parse(&args.filter)?;
     let time = |flag, text: &Option<String>| text.as_ref().map(|text| clock::parse(flag, text)).transpose();
     let asked =
         v1::EventsRequest { since_ms: time("--since", &args.since)?, until_ms: time("--until", &args.until)?, filters: args.filter };
@@ -42,14 +41,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let template = format.filter(|format| *format != "json").map(Template::parse).transpose()?;
     let mut events = answer(agent.system().events(Request::new(asked))).await?;
     while let Some(event) = events.message().await? {
-        // An older daemon ignores the filters in the request.
-        if filter.fits(&event) {
-            match &template {
-                Some(template) => print(&each_through(template, &[object(&event)])?)?,
-                None if format.is_some() => crate::output::json_line(object(&event))?,
-                None => line(text(&event))?,
-            };
-        }
+        match &template {
+            Some(template) => print(&each_through(template, &[object(&event)])?)?,
+            None if format.is_some() => crate::output::json_line(object(&event))?,
+            None => line(text(&event))?,
+        };
     }
     Ok(crate::report::ExitCode::SUCCESS)
 }

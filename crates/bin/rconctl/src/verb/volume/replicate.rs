@@ -3,19 +3,22 @@
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use rcon_compat::when::duration_ms;
 use rcon_proto::v1;
+use rcon_rules::when::duration_ms;
 use rcon_types::{ByteSize, Failure, FailureKind};
 
 use super::{
     STALL,
-    standby::{call, finish, primaries},
+    standby::{finish, primaries},
 };
 use crate::{
     archive::meanwhile,
     connect::Agent,
     report::{ExitCode, Outcome},
-    verb::service::wait::{Poller, interruptible},
+    verb::service::{
+        client::call,
+        wait::{Poller, interruptible},
+    },
 };
 
 /// Example: rconctl volume replicate --size 20G data

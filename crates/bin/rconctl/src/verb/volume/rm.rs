@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal};
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::printable;
 use rcon_proto::v1;
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use super::node::NodeFlag;
@@ -59,7 +59,7 @@ fn warn_unless_known(warning: &str, known: &str) {
 
 async fn remove(asked: v1::RemoveVolumeRequest, node: &NodeFlag, agent: &Agent) -> Result<v1::RemoveVolumeResponse, Report> {
     match node.client(agent)? {
-        Some(mut client) => node.call(client.remove(asked)).await,
+        Some(mut client) => Box::pin(answer(client.remove(asked))).await,
         None => answer(agent.volumes().remove(asked)).await,
     }
 }

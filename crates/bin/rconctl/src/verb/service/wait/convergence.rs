@@ -2,12 +2,12 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use rcon_compat::text::printable;
 use rcon_proto::{
     Bytes,
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, MAX_RESTART_DELAY_MS},
     v1::{self, ServiceChange, TaskCause, UpdateState},
 };
+use rcon_rules::text::printable;
 use rcon_types::{Failure, FailureKind};
 
 use super::{dependencies::awaits_dependencies, frame::problems};
@@ -216,7 +216,7 @@ fn of_stalled_update(view: &v1::ServiceView, tasks: &[v1::TaskView], update: &v1
     let hint = if view.deferred_slots == 0 {
         see_tasks
     } else {
-        "tasks that cannot leave a paused node are replaced after `rconctl node update --availability active NODE`".to_owned()
+        "tasks that cannot leave a paused node are replaced after `rconctl node update --availability active NODE`, and those of an outdated node after its upgrade".to_owned()
     };
     let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(hint);
     failure.causes.push(problems(tasks).first().map_or(outcome, |problem| format!("{}: {}", problem.task, problem.error)));
@@ -370,7 +370,8 @@ mod tests {
         let seen = view(false, Some(UpdateState::Completed), |service| service.spec = Some(spec));
         let waiting = task(v1::TaskState::Pending, TaskCause::New, "waiting for service db to start");
         assert_eq!(verdicts(&seen, &waiting, [0, 60])[1], Verdict::Converging);
-        let stranded = task(v1::TaskState::Pending, TaskCause::New, "no suitable node (insufficient memory)");
+        let mut stranded = task(v1::TaskState::Pending, TaskCause::New, "no suitable node (insufficient memory)");
+        stranded[0].set_pending_reason(v1::PendingReason::NoNode);
         assert!(matches!(verdicts(&seen, &stranded, [0, 60])[1], Verdict::Failed(_)));
         for (reason, waits) in
             [(v1::PendingReason::Dependency, true), (v1::PendingReason::NoNode, false), (v1::PendingReason::NoAddress, false)]

@@ -1,9 +1,7 @@
 //! Turns automatic backups on for a cluster that never had them, and makes one before an upgrade.
 
-use std::time::Duration;
-
-use rcon_compat::text::id_text;
 use rcon_provision::{Action, Host, Plan};
+use rcon_rules::text::id_text;
 use rcon_types::{Failure, id::ClusterKind};
 
 use super::{
@@ -15,20 +13,18 @@ use crate::{
     endpoint::contexts,
     output::{line, warnings},
     report::{Report, invalid},
-    verb::swarm::automatic_backups::{cluster, is_unconfigured, key_file, request, require_support},
+    verb::swarm::automatic_backups::{cluster, is_unconfigured, key_file, request},
 };
-
-/// How long the leader may take to raise the feature level after an upgrade.
-const LEVEL_RAISED: Duration = Duration::from_secs(3);
 
 /// Makes a backup if the plan replaces the daemon of a member, and backups are on.
 pub async fn before_upgrade(managers: &Managers<'_>, plan: &Plan, hosts: &[Host], progress: &Progress) -> Result<(), Failure> {
     let of_members = plan.stages.iter().flatten().filter(|(at, _)| hosts[*at].member.is_some());
     let upgrades = of_members.flat_map(|(_, actions)| actions).any(|action| matches!(action, Action::Install { .. }));
-    if plan.is_partial || !upgrades || managers.ask(cluster).await?.backups.is_none() {
+    // The run that began a half-done upgrade has made one.
+    if plan.is_partial || plan.is_half_upgraded || !upgrades || managers.ask(cluster).await?.backups.is_none() {
         return Ok(());
     }
-    let hint = "correct that and run the command again, or turn backups off with `rconctl swarm update --backup-key ''`";
+    let hint = "correct that and run the command again, or turn backups off with `rconctl swarm update --backup-key ''` on a manager";
     let status = managers.ask(async |agent| request(agent, None).await).await.map_err(|failure| failure.hint(hint))?;
     if !status.error.is_empty() {
         progress.note(&status.error);
@@ -45,10 +41,6 @@ pub async fn would_turn_on(managers: &Managers<'_>) -> bool {
 pub async fn turn_on(managers: &Managers<'_>) -> Result<(), Report> {
     let known = retry(limits::ELECTION, async || managers.ask(cluster).await).await?;
     if known.backup_status.is_some() {
-        return Ok(());
-    }
-    if let Err(failure) = retry(LEVEL_RAISED, async || managers.ask(require_support).await).await {
-        warnings(&[format!("automatic backups stay off: {}", failure.message)]);
         return Ok(());
     }
     let directory = contexts::directory().ok_or_else(|| invalid("there is no home directory for the backup key: set RCON_CONFIG"))?;
