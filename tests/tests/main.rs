@@ -22,6 +22,7 @@ mod data_mount;
 mod database;
 mod demo;
 mod deploy;
+mod deploys;
 mod devices;
 mod disaster;
 mod dns_settings;

@@ -161,6 +161,25 @@ impl v1::ServiceSpec {
         }
     }
 
+    /// Whether its tasks can write to a volume or a bind.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        let mut mounts = self.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts);
+        mounts.any(|mount| !mount.read_only && !matches!(mount.source, Some(v1::mount::Source::Tmpfs(_))))
+    }
+
+    /// Whether it is a job without a schedule, such as a migration.
+    #[must_use]
+    pub fn runs_once(&self) -> bool {
+        self.mode().is_job() && self.schedule.is_empty()
+    }
+
+    /// The stack that it belongs to.
+    #[must_use]
+    pub fn stack(&self) -> Option<&str> {
+        self.labels.get(STACK_LABEL).map(String::as_str)
+    }
+
     /// Whether it has these tasks and ports, wherever it places them.
     #[must_use]
     pub fn has_same_work(&self, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
