@@ -3,7 +3,7 @@
 use std::{error::Error, fs, path::PathBuf};
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 23] = [
+const SECRET: [&str; 24] = [
     "Alerting",
     "UpdateAlertsRequest",
     "BackupKeys",
@@ -21,6 +21,7 @@ const SECRET: [&str; 23] = [
     "JoinRequest",
     "RegistryLogin",
     "SecretData",
+    "ReleaseData",
     "PutSecretRequest",
     "AcmeOrder",
     "AcmeAccount",

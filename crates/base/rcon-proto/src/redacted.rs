@@ -105,6 +105,11 @@ impl fmt::Debug for v1::SecretData {
         f.debug_struct("SecretData").field("secret_id", &self.secret_id).field("data_version", &self.data_version).finish_non_exhaustive()
     }
 }
+impl fmt::Debug for v1::ReleaseData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReleaseData").field("length", &self.bytes.len()).finish_non_exhaustive()
+    }
+}
 impl fmt::Debug for v1::PutSecretRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PutSecretRequest").field("kind", &self.kind).field("name", &self.name).finish_non_exhaustive()
@@ -140,6 +145,8 @@ mod tests {
         assert!(!shown.contains(secret), "{shown}");
         let stored = v1::SecretData { data: bytes(), ..Default::default() };
         let shown = format!("{stored:?} {:?}", v1::PutSecretRequest { data: Some(bytes()), ..Default::default() });
+        assert!(!shown.contains(secret), "{shown}");
+        let shown = format!("{:?}", v1::CommitRelease { data: Some(v1::ReleaseData { bytes: bytes() }), ..Default::default() });
         assert!(!shown.contains(secret), "{shown}");
         let shown = format!("{:?}", v1::BuildHead { secrets: [("id".to_owned(), bytes())].into(), ..Default::default() });
         assert!(!shown.contains(secret), "{shown}");

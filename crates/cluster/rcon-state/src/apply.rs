@@ -8,20 +8,23 @@ mod claim;
 mod cluster;
 mod copy;
 mod endpoint;
+mod handover;
 mod login;
 mod network;
 mod node;
 mod policy;
 mod port;
-mod rollback_target;
+mod release;
 mod route;
 mod route_options;
 mod secret;
 mod service;
 mod stack;
+mod staging;
 mod task;
 mod task_port;
 mod token;
+mod verdict;
 mod volume;
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -29,6 +32,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use rcon_proto::{Message, v1};
 use rcon_types::ServiceId;
 
+pub use self::release::ReleaseRefusal;
+pub(crate) use self::{login::image_of, service::check_identity, stack::trim_releases};
 use crate::{
     ApplyError, Dirty, ObjectKey, State, TxnId,
     error::Refusal,
@@ -116,15 +121,8 @@ impl State {
         if let Err(rejected) = check_limits(txn).map_err(|r| r.at(-1)).and_then(|()| self.check_preconditions(txn)) {
             return Ok(Outcome::rejected(rejected));
         }
-        let mut transition = Transition {
-            state: self.clone(),
-            index,
-            time_ms: txn.time_ms,
-            initialised: false,
-            dirty: Dirty::default(),
-            services_with_changed_tasks: BTreeSet::new(),
-            released_secrets: BTreeSet::new(),
-        };
+        let mut transition = Transition::new(self.clone(), index, txn.time_ms);
+        transition.expire_staged();
         let mut written = Vec::new();
         for (position, op) in txn.ops.iter().enumerate() {
             let done = transition.operation(op, position);
@@ -140,9 +138,7 @@ impl State {
                 Err(Halt::Refused(refusal)) => return Ok(Outcome::rejected(refusal.at(i32::try_from(position).unwrap_or(i32::MAX)))),
             }
         }
-        transition.release_unused_addresses();
-        transition.update_task_ports();
-        transition.migrate_logins();
+        transition.finish();
         *self = transition.state;
         Ok(Outcome { result: Ok(v1::Applied { index, written }), dirty: transition.dirty, repeated: false })
     }
@@ -192,7 +188,7 @@ fn result_of(recorded: v1::TxnOutcome) -> Result<v1::Applied, v1::Rejected> {
 pub(crate) struct Transition {
     pub(crate) state: State,
     pub(crate) index: u64,
-    time_ms: u64,
+    pub(crate) time_ms: u64,
     /// Whether this transaction creates the cluster.
     initialised: bool,
     dirty: Dirty,
@@ -200,11 +196,36 @@ pub(crate) struct Transition {
     services_with_changed_tasks: BTreeSet<ServiceId>,
     /// Secrets that may have unused versions. Each is checked once for an operation, however many services that changes.
     released_secrets: BTreeSet<rcon_proto::secrets::SecretId>,
+    /// The stack whose release is being applied. The changes of its services open no other one.
+    releasing: Option<String>,
+    /// The numbers and protocols of the ports that the services of that release name. No automatic port gets them.
+    reserved_ports: BTreeSet<(u32, String)>,
 }
 
 type Done = Result<v1::written::Object, Halt>;
 
 impl Transition {
+    fn new(state: State, index: u64, time_ms: u64) -> Self {
+        Self {
+            state,
+            index,
+            time_ms,
+            initialised: false,
+            dirty: Dirty::default(),
+            services_with_changed_tasks: BTreeSet::new(),
+            released_secrets: BTreeSet::new(),
+            releasing: None,
+            reserved_ports: BTreeSet::new(),
+        }
+    }
+
+    /// What follows the last operation.
+    fn finish(&mut self) {
+        self.release_unused_addresses();
+        self.update_task_ports();
+        self.migrate_logins();
+    }
+
     fn operation(&mut self, op: &v1::Op, position: usize) -> Result<Option<v1::written::Object>, Halt> {
         use v1::op::Op;
         // Outcomes stay in every snapshot for a while, which batches of tasks, replaced logins and removed secrets must not.
@@ -234,6 +255,14 @@ impl Transition {
             Some(Op::RemoveService(id)) => return unrecorded(self.remove_service(id)),
             Some(Op::SaveStack(save)) => return unrecorded(self.save_stack(save)),
             Some(Op::RestoreStack(restore)) => return unrecorded(self.restore_stack(restore)),
+            Some(Op::BeginRelease(_)) => return Ok(None),
+            Some(Op::StageRelease(stage)) => return unrecorded(self.stage_release(stage)),
+            Some(Op::CommitRelease(commit)) => return unrecorded(self.commit_release(commit)),
+            Some(Op::SetReleaseVerdict(set)) => {
+                self.set_release_verdict(set);
+                return Ok(None);
+            }
+            Some(Op::SetServiceVerdict(set)) => return unrecorded(self.set_service_verdict(set)),
             Some(Op::SetServiceStatus(set)) => return unrecorded(self.set_service_status(set)),
             Some(Op::CreateTask(task)) => return unrecorded(self.create_task(task)),
             Some(Op::AssignTask(assign)) => return unrecorded(self.assign_task(assign)),

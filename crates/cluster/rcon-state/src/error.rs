@@ -109,6 +109,9 @@ impl Refusal {
     pub(crate) fn conflict(message: impl Into<String>) -> Self {
         Self::new(v1::RejectedKind::Conflict, message)
     }
+    pub(crate) fn modified(noun: &str, name: &str) -> Self {
+        Self::conflict(format!("{noun} `{name}` was modified concurrently")).hint("read it again and retry")
+    }
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(v1::RejectedKind::NotFound, message)
     }

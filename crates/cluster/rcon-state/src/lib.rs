@@ -31,13 +31,13 @@ mod validate;
 mod volumes;
 mod workloads;
 
-pub use apply::Outcome;
+pub use apply::{Outcome, ReleaseRefusal};
 pub use dirty::Dirty;
 pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};
 pub use mesh::{MeshBackend, MeshFilter};
 pub use routes::matching_route;
-pub use stacks::{RollbackStep, SKIPPABLE_DEPLOY_MS, has_unconfirmed_routes};
+pub use stacks::{RollbackStep, last_served};
 pub use state::State;
 pub use volumes::{Claimed, CopyState, Inventory};
 pub use workloads::{Slot, TaskCounts};

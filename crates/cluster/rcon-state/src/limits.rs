@@ -89,3 +89,17 @@ pub const MAX_CERTIFICATES: usize = 2_000;
 pub const MAX_SECRET_BYTES: usize = 256 << 20;
 /// The most volumes that one operation adds to, changes in or removes from a node's inventory.
 pub const MAX_INVENTORY_CHANGES: usize = 2_048;
+/// The releases of a stack that are kept, with the current one.
+pub const KEPT_RELEASES: usize = 10;
+/// An update of a service joins a release of such updates that has changed less than this many milliseconds ago.
+pub const RELEASE_JOIN_MS: u64 = 10_000;
+/// The largest encoded change of a release, in bytes.
+pub const MAX_RELEASE_BYTES: usize = 64 << 20;
+/// The most bytes in the staged parts of all releases. Beyond that, the oldest uploads are dropped.
+pub const MAX_STAGED_BYTES: usize = 2 * MAX_RELEASE_BYTES;
+/// How long staged parts wait for their commit, in milliseconds.
+pub const STAGED_RELEASE_MS: u64 = 600_000;
+/// The longest log in a verdict, in bytes.
+pub const MAX_VERDICT_LOG: usize = 2_048;
+/// The most notes of a verdict.
+pub const MAX_VERDICT_NOTES: usize = 20;

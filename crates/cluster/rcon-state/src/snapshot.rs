@@ -119,7 +119,9 @@ impl State {
             volumes: self.workloads.volumes.snapshot(),
             certificates: self.workloads.certificates.snapshot(),
             alerting: self.alerting().cloned(),
-            stacks: self.workloads.stacks.values().map(|saved| saved.as_ref().clone()).collect(),
+            saved_stacks: self.workloads.saved_stacks.values().map(|saved| saved.as_ref().clone()).collect(),
+            stacks: self.stacks().cloned().collect(),
+            staged_releases: self.workloads.staged.values().map(|staged| staged.as_ref().clone()).collect(),
         }
     }
 
@@ -239,7 +241,9 @@ impl State {
         workloads.volumes = Volumes::from_snapshot(snapshot.volumes.unwrap_or_default()).map_err(|e| malformed("volumes", 0, e))?;
         workloads.certificates = Certificates::from_snapshot(snapshot.certificates.unwrap_or_default());
         workloads.alerting = snapshot.alerting.map(Arc::new);
-        workloads.stacks = snapshot.stacks.into_iter().map(|saved| (saved.name.clone(), Arc::new(saved))).collect();
+        workloads.saved_stacks = snapshot.saved_stacks.into_iter().map(|saved| (saved.name.clone(), Arc::new(saved))).collect();
+        workloads.stacks = snapshot.stacks.into_iter().map(|stack| (stack.name.clone(), Arc::new(stack))).collect();
+        workloads.staged = snapshot.staged_releases.into_iter().map(|staged| (staged.upload_id.clone(), Arc::new(staged))).collect();
         Ok(state)
     }
 }

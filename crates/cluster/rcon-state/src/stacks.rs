@@ -1,19 +1,24 @@
-//! Saved stacks, and what a rollback to one changes.
+//! Stacks with their releases, and what a rollback to one changes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rcon_proto::{services::STACK_LABEL, v1};
+use rcon_proto::{
+    secrets::SecretId,
+    services::STACK_LABEL,
+    v1::{self, TaskState},
+};
 use rcon_types::ServiceId;
 
-use crate::{State, workloads::service_name};
+use crate::{
+    State,
+    index::{first, last},
+    workloads::service_name,
+};
 
-/// Failed deploys and updates that have stayed for this long are in use, so a rollback does not skip them.
-pub const SKIPPABLE_DEPLOY_MS: u64 = 24 * 3_600_000;
-
-/// Whether a recent update has moved the service's routes to ports on which no task has listened since.
+/// The newest release before the current one that has served, and whose services are kept.
 #[must_use]
-pub const fn has_unconfirmed_routes(service: &v1::Service, now_ms: u64) -> bool {
-    service.routes_unconfirmed_ms != 0 && now_ms < service.routes_unconfirmed_ms.saturating_add(SKIPPABLE_DEPLOY_MS)
+pub fn last_served(stack: &v1::Stack) -> Option<&v1::Release> {
+    stack.releases.iter().skip(1).find(|release| release.has_served && !release.services.is_empty())
 }
 
 /// What the rollback of a stack does to one service.
@@ -21,55 +26,88 @@ pub const fn has_unconfirmed_routes(service: &v1::Service, now_ms: u64) -> bool 
 pub struct RollbackStep<'a> {
     /// The service's name.
     pub name: &'a str,
-    /// Absent if the service is created.
+    /// Absent if the service is created. It may be retiring: then it stays, with its tasks.
     pub current: Option<&'a v1::Service>,
     /// Absent if the service is removed.
     pub target: Option<v1::ServiceSpec>,
-    pub(crate) login: Option<&'a v1::RegistryLogin>,
+    /// The login that the service had for the image of `target`. Its `service_id` is the one of that time.
+    pub login: Option<&'a v1::RegistryLogin>,
 }
 
 impl State {
-    /// What a rollback of the stack restores.
+    /// A stack. Each one that has a service is stored.
     #[must_use]
-    pub fn saved_stack(&self, name: &str) -> Option<&v1::SavedStack> {
+    pub fn stack(&self, name: &str) -> Option<&v1::Stack> {
         self.workloads.stacks.get(name).map(Arc::as_ref)
     }
 
-    /// The specifications of all saved stacks.
-    pub fn saved_specs(&self) -> impl Iterator<Item = &v1::ServiceSpec> {
-        self.workloads.stacks.values().flat_map(|saved| specs(saved))
+    /// All stacks, in order of their names.
+    pub fn stacks(&self) -> impl Iterator<Item = &v1::Stack> {
+        self.workloads.stacks.values().map(Arc::as_ref)
     }
 
-    /// The services that have the label of a stack, by name. It reads all services.
+    /// The specifications in the earlier releases of all stacks.
+    pub fn saved_specs(&self) -> impl Iterator<Item = &v1::ServiceSpec> {
+        let unmigrated = self.workloads.saved_stacks.values().flat_map(|saved| &saved.services);
+        let services = self.stacks().flat_map(|stack| &stack.releases).flat_map(|release| &release.services);
+        services.chain(unmigrated).filter_map(|service| service.spec.as_ref())
+    }
+
+    /// The services that have the label of a stack, by name, without those that are retiring.
     #[must_use]
     pub fn services_of_stack(&self, stack: &str) -> BTreeMap<&str, (ServiceId, &v1::Service)> {
-        let members = self.services().filter(|(_, service)| stack_of(service) == Some(stack));
+        let members = self.members(stack).filter(|(_, service)| !service.is_retiring);
         members.map(|(id, service)| (service_name(service), (id, service))).collect()
     }
 
-    /// The steps from a stack's services to the saved ones, removals first. A service that no saved deploy has added stays.
+    /// The steps from a stack's services to those of an earlier release, removals first.
     #[must_use]
-    pub fn stack_rollback<'a>(&'a self, saved: &'a v1::SavedStack) -> Vec<RollbackStep<'a>> {
-        let mut members = self.services_of_stack(&saved.name);
+    pub fn release_steps<'a>(&'a self, stack: &str, release: &'a v1::Release) -> Vec<RollbackStep<'a>> {
+        self.steps_to(stack, &release.services)
+    }
+
+    /// A task of a job that may start or has started on a node that is not down, and has not ended. A retry does not count once the job's
+    /// verdict is that it has failed.
+    #[must_use]
+    pub fn running_job(&self, id: ServiceId) -> Option<&v1::Task> {
+        let job = self.service(id).filter(|service| service.spec.as_ref().is_some_and(|spec| spec.mode().is_job()))?;
+        let has_failed = job.verdict.as_ref().is_some_and(|verdict| verdict.state() == v1::VerdictState::Failed);
+        self.tasks_of_service(id).map(|(_, task)| task).find(|task| {
+            let is_up = task.node().and_then(|node| self.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down);
+            let may_run = task.state() >= TaskState::Starting || (task.desired_state() >= TaskState::Running && !task.is_meant_to_stop());
+            let is_retry = task.origin.as_ref().is_some_and(|origin| origin.cause() == v1::TaskCause::Restart);
+            task.is_active() && is_up && may_run && !(has_failed && is_retry)
+        })
+    }
+
+    /// The services that have the label of a stack, in order of their ids.
+    pub(crate) fn members<'a>(&'a self, stack: &str) -> impl Iterator<Item = (ServiceId, &'a v1::Service)> + use<'a> {
+        let ids = self.workloads.index.stack_services.range((stack.to_owned(), first())..=(stack.to_owned(), last()));
+        ids.filter_map(|(_, id)| Some((*id, self.service(*id)?)))
+    }
+
+    pub(crate) fn steps_to<'a>(&'a self, stack: &str, saved: &'a [v1::SavedService]) -> Vec<RollbackStep<'a>> {
+        let mut members: BTreeMap<&str, &v1::Service> = self.members(stack).map(|(_, service)| (service_name(service), service)).collect();
         let mut steps = Vec::new();
-        for (spec, login) in saved.services.iter().filter_map(|service| Some((service.spec.as_ref()?, service.login.as_ref()))) {
-            let current = members.remove(spec.name.as_str()).map(|(_, service)| service);
+        for (spec, login) in saved.iter().filter_map(|service| Some((service.spec.as_ref()?, service.login.as_ref()))) {
+            let current = members.remove(spec.name.as_str());
             let current_spec = current.and_then(|service| service.spec.as_ref());
             let target = self.rollback_target(spec, current_spec);
-            if current_spec != Some(&target) || current.is_some_and(is_rolling_back_automatically) {
+            if current_spec != Some(&target) || current.is_some_and(|service| service.is_retiring || is_rolling_back_automatically(service))
+            {
                 steps.push(RollbackStep { name: &spec.name, current, target: Some(target), login });
             }
         }
-        members.retain(|name, _| saved.deployed.iter().any(|deployed| deployed == name));
-        let removals =
-            members.into_iter().map(|(name, (_, service))| RollbackStep { name, current: Some(service), target: None, login: None });
+        members.retain(|_, service| !service.is_retiring);
+        let removals = members.into_iter().map(|(name, service)| RollbackStep { name, current: Some(service), target: None, login: None });
         removals.chain(steps).collect()
     }
 
-    /// The references to secrets and configs in what is saved of the stack that owns `secret`.
-    pub(crate) fn saved_references<'a>(&'a self, secret: &'a v1::Secret) -> impl Iterator<Item = &'a v1::SecretReference> {
-        let saved = secret.labels.get(STACK_LABEL).and_then(|stack| self.saved_stack(stack));
-        saved.into_iter().flat_map(specs).flat_map(v1::ServiceSpec::secrets)
+    /// The versions of secrets and configs that the earlier releases of a stack refer to.
+    pub(crate) fn saved_versions(&self, stack: &str) -> impl Iterator<Item = (SecretId, u64)> {
+        let unmigrated = self.workloads.saved_stacks.get(stack).into_iter().flat_map(|saved| &saved.services);
+        let services = self.stack(stack).into_iter().flat_map(|stack| &stack.releases).flat_map(|release| &release.services);
+        services.chain(unmigrated).flat_map(versions)
     }
 
     /// The saved specification, but for what no deploy decides: the versions of external secrets, and the counter of forced updates.
@@ -95,12 +133,13 @@ impl State {
     }
 }
 
-pub(crate) fn specs(saved: &v1::SavedStack) -> impl Iterator<Item = &v1::ServiceSpec> {
-    saved.services.iter().filter_map(|service| service.spec.as_ref())
+/// The versions of secrets and configs that a saved service refers to.
+pub(crate) fn versions(saved: &v1::SavedService) -> impl Iterator<Item = (SecretId, u64)> {
+    saved.spec.iter().flat_map(v1::ServiceSpec::secrets).filter_map(|used| Some((used.id()?, used.data_version)))
 }
 
 pub(crate) fn stack_of(service: &v1::Service) -> Option<&str> {
-    service.spec.as_ref()?.labels.get(STACK_LABEL).map(String::as_str)
+    service.spec.as_ref()?.stack()
 }
 
 /// The stack's rollback takes such a one over, so that its end counts as a success.

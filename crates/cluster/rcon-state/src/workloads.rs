@@ -4,6 +4,7 @@ mod read;
 
 use std::{net::IpAddr, sync::Arc};
 
+use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
@@ -12,6 +13,7 @@ use crate::{
     certificates::Certificates,
     logins::Logins,
     secrets::{Secrets, references},
+    stacks::stack_of,
     volumes::Volumes,
 };
 
@@ -85,7 +87,11 @@ pub(crate) struct Workloads {
     pub(crate) tasks: OrdMap<TaskId, Arc<v1::Task>>,
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: Logins,
-    pub(crate) stacks: OrdMap<String, Arc<v1::SavedStack>>,
+    pub(crate) stacks: OrdMap<String, Arc<v1::Stack>>,
+    /// By the id of the upload.
+    pub(crate) staged: OrdMap<Bytes, Arc<v1::StagedRelease>>,
+    /// Only a state that awaits its migration has any.
+    pub(crate) saved_stacks: OrdMap<String, Arc<v1::SavedStack>>,
     pub(crate) alerting: Option<Arc<v1::Alerting>>,
     pub(crate) secrets: Secrets,
     pub(crate) certificates: Certificates,
@@ -97,6 +103,7 @@ pub(crate) struct Workloads {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct WorkloadIndex {
     pub(crate) names: OrdMap<String, ServiceId>,
+    pub(crate) stack_services: OrdSet<(String, ServiceId)>,
     pub(crate) network_services: OrdSet<(NetworkId, ServiceId)>,
     /// By the current and the previous specification.
     pub(crate) secret_services: OrdSet<(SecretId, ServiceId)>,
@@ -212,6 +219,9 @@ impl WorkloadIndex {
             self.names.insert(service_name(service).to_owned(), id);
         } else {
             self.names.remove(service_name(service));
+        }
+        if let Some(stack) = stack_of(service) {
+            set(&mut self.stack_services, (stack.to_owned(), id), present);
         }
         for secret in references(service).filter_map(v1::SecretReference::id) {
             set(&mut self.secret_services, (secret, id), present);

@@ -9,6 +9,7 @@ use v1::op::Op;
 /// A cluster of one manager, built up by transactions.
 pub struct World {
     pub state: State,
+    pub time_ms: u64,
     index: u64,
 }
 
@@ -67,7 +68,7 @@ pub fn endpoint(n: u8, network: u8, node: u8, name: &str) -> v1::Endpoint {
 
 impl World {
     pub fn new() -> Self {
-        let mut world = Self { state: State::new(), index: 1 };
+        let mut world = Self { state: State::new(), time_ms: 1_000, index: 1 };
         let reserve = v1::ReserveRaftId { node_id: id(1), address: "10.1.1.1:2377".to_owned() };
         world.apply([Op::InitCluster(cluster()), Op::CreateNode(node(1)), Op::ReserveRaftId(reserve)]).unwrap();
         world
@@ -78,7 +79,7 @@ impl World {
         let mut txn_id = [0; 16];
         txn_id[..8].copy_from_slice(&self.index.to_be_bytes());
         let ops = ops.into_iter().map(|op| v1::Op { op: Some(op) }).collect();
-        let txn = v1::Txn { id: Bytes::copy_from_slice(&txn_id), time_ms: 1_000, preconditions: Vec::new(), ops };
+        let txn = v1::Txn { id: Bytes::copy_from_slice(&txn_id), time_ms: self.time_ms, preconditions: Vec::new(), ops };
         let applied = self.state.apply(self.index, &txn).unwrap().result?;
         Ok(applied.written.into_iter().filter_map(|written| written.object).collect())
     }

@@ -1,6 +1,7 @@
 //! Random histories of transactions, and what must hold of every state that they lead to.
 
 mod commands;
+mod releases;
 mod workloads;
 
 use std::{

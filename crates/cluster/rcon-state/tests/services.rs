@@ -2,7 +2,10 @@
 
 mod firewall;
 mod policy;
+mod releases;
+mod saved_stacks;
 mod traffic;
+mod verdicts;
 
 use bytes::Bytes;
 use rcon_proto::{

@@ -69,6 +69,6 @@ impl Transition {
     }
 }
 
-pub(super) fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
+pub(crate) fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
     Some(&task?.container.as_ref()?.image)
 }

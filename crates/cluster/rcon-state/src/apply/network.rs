@@ -91,6 +91,20 @@ impl Transition {
         Ok(())
     }
 
+    /// Changes the labels of a network, and whether it is attachable.
+    pub(super) fn update_network(&mut self, asked: &v1::Network) -> Result<(), Halt> {
+        let id: NetworkId = convert::id("network.id", &asked.id)?;
+        let new = asked.spec.as_ref().ok_or_else(|| Refusal::invalid("field `spec` is missing"))?;
+        validate::labels("labels", &new.labels)?;
+        let old =
+            self.state.network(id).filter(|old| old.version == asked.version).ok_or_else(|| Refusal::modified("network", &new.name))?;
+        let spec = old.spec.clone().map(|spec| v1::NetworkSpec { labels: new.labels.clone(), attachable: new.attachable, ..spec });
+        let network = v1::Network { version: self.index, spec, ..old.clone() };
+        self.state.networks.insert(id, Arc::new(network));
+        self.dirty.keys.insert(ObjectKey::Network(id));
+        Ok(())
+    }
+
     pub(super) fn remove_network(&mut self, id: &[u8]) -> Done {
         let id: NetworkId = convert::id("network_id", id)?;
         let network = self.state.networks.get(&id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no network {id}")))?;

@@ -41,7 +41,8 @@ impl Transition {
             let is_free = |number: &u32| {
                 let is_of_relays = cluster.is_some_and(|cluster| cluster.relay_port == *number);
                 let is_of_cluster = is_of_relays || (port.protocol == "udp" && of_cluster.contains(number));
-                !is_of_cluster && !own.conflicts(*number, port) && others.owner(*number, port).is_none()
+                let is_reserved = || self.reserved_ports.contains(&(*number, port.protocol.clone()));
+                !is_of_cluster && !own.conflicts(*number, port) && others.owner(*number, port).is_none() && !is_reserved()
             };
             let published = candidates.take(port, is_free).ok_or_else(|| {
                 let (first, last) = AUTOMATIC_PORTS.into_inner();

@@ -1,10 +1,11 @@
 //! Operations on secrets and configs. A refusal stays in snapshots for a while, so none quotes data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
     convert,
     secrets::{self, SecretId},
+    services::STACK_LABEL,
     v1::{self, ServiceChange},
 };
 use rcon_types::ServiceId;
@@ -24,6 +25,16 @@ const NAMED_SERVICES: usize = 8;
 
 impl Transition {
     pub(super) fn put_secret(&mut self, put: &v1::PutSecret) -> Result<(), Halt> {
+        self.store_secret(put)?;
+        self.collect_released_secrets();
+        if put.data.is_some() {
+            self.check_capacity()?;
+        }
+        Ok(())
+    }
+
+    /// Removes no version, so that a release may still return a service to an earlier one.
+    pub(super) fn store_secret(&mut self, put: &v1::PutSecret) -> Result<(), Halt> {
         self.cluster()?;
         let asked = put.secret.as_ref().ok_or_else(|| Refusal::invalid("field `secret` is missing"))?;
         let id: SecretId = convert::id("secret.id", &asked.id)?;
@@ -53,8 +64,7 @@ impl Transition {
         self.state.workloads.secrets.write_version(id, secret.data_version, Some(data));
         self.update_users(id, &secret, put)?;
         self.released_secrets.insert(id);
-        self.collect_released_secrets();
-        Ok(self.check_capacity()?)
+        Ok(())
     }
 
     pub(super) fn remove_secret(&mut self, id: &[u8]) -> Result<(), Halt> {
@@ -77,7 +87,7 @@ impl Transition {
                 .into());
         }
         self.write_secret(id, None);
-        self.collect_versions(id);
+        self.released_secrets.insert(id);
         Ok(())
     }
 
@@ -90,36 +100,47 @@ impl Transition {
         Err(refusal.hint(format!("create the {noun} again, and add it with `rconctl service update --{noun}-add`")))
     }
 
-    /// Removes the unused versions of the secrets whose services have changed.
-    pub(super) fn collect_released_secrets(&mut self) {
-        std::mem::take(&mut self.released_secrets).into_iter().for_each(|id| self.collect_versions(id));
-    }
-
-    /// Removes the versions of a secret that are neither current nor in a service's current, previous or saved specification.
+    /// Removes the versions of the released secrets that are neither current, nor in a service's current or previous specification, nor
+    /// in a release of the secret's stack.
     ///
     /// Tasks do not count: a node fetches a version before its task starts, and tasks of other specifications are not started.
-    pub(super) fn collect_versions(&mut self, id: SecretId) {
-        let mut kept = BTreeSet::new();
-        if let Some(secret) = self.state.secret(id) {
-            let used = self.state.holders_of_secret(id).flat_map(|(_, service)| references(service));
-            let used = used.chain(self.state.saved_references(secret));
-            kept.extend(used.filter(|used| used.id() == Some(id)).map(|used| used.data_version).chain([secret.data_version]));
-        }
-        for version in self.state.secret_versions(id).filter(|version| !kept.contains(version)).collect::<Vec<_>>() {
-            self.state.workloads.secrets.write_version(id, version, None);
+    pub(super) fn collect_released_secrets(&mut self) {
+        // The releases of a stack are read once, however many secrets it has.
+        let mut of_stacks: BTreeMap<String, BTreeSet<(SecretId, u64)>> = BTreeMap::new();
+        for id in std::mem::take(&mut self.released_secrets) {
+            let mut unused: BTreeSet<u64> = self.state.secret_versions(id).collect();
+            if let Some(secret) = self.state.secret(id) {
+                unused.remove(&secret.data_version);
+                for used in self.state.holders_of_secret(id).flat_map(|(_, service)| references(service)) {
+                    if used.id() == Some(id) {
+                        unused.remove(&used.data_version);
+                    }
+                }
+                if let Some(stack) = secret.labels.get(STACK_LABEL).filter(|_| !unused.is_empty()) {
+                    let saved = of_stacks.entry(stack.clone()).or_insert_with(|| self.state.saved_versions(stack).collect());
+                    unused.retain(|version| !saved.contains(&(id, *version)));
+                }
+            }
+            for version in unused {
+                self.state.workloads.secrets.write_version(id, version, None);
+            }
         }
     }
 
     /// Updates the services that use a secret to its current version.
     fn update_users(&mut self, id: SecretId, secret: &v1::Secret, put: &v1::PutSecret) -> Result<(), Halt> {
-        let users: Vec<ServiceId> = self.state.services_of_secret(id).map(|(user, _)| user).collect();
+        let users: Vec<ServiceId> = self.state.services_of_secret(id).filter(|(_, user)| !user.is_retiring).map(|(user, _)| user).collect();
         let skipped: BTreeSet<_> = put.skipped_services.iter().collect();
         // Reversed, so that the first of several entries for a service counts.
         let statuses = put.updated_services.iter().rev().map(|set| ((set.service_id.clone(), set.spec_version), set));
-        let statuses: std::collections::BTreeMap<_, _> = statuses.collect();
+        let statuses: BTreeMap<_, _> = statuses.collect();
         for user in users {
             let Some(service) = self.state.service(user).filter(|service| !skipped.contains(&service.id)) else { continue };
-            let listed = statuses.get(&(service.id.clone(), service.spec_version));
+            // Another secret of the same release may have updated it, to a version that the proposer could not know.
+            let is_updated = self.releasing.is_some() && service.spec_version == self.index;
+            let oldest = if is_updated { 0 } else { service.spec_version };
+            let listed =
+                statuses.range((service.id.clone(), oldest)..=(service.id.clone(), service.spec_version)).next().map(|(_, set)| set);
             let update = v1::UpdateService {
                 service_id: service.id.clone(),
                 spec_version: service.spec_version,
@@ -133,7 +154,7 @@ impl Transition {
         Ok(())
     }
 
-    fn check_capacity(&self) -> Result<(), Refusal> {
+    pub(super) fn check_capacity(&self) -> Result<(), Refusal> {
         let secrets = &self.state.workloads.secrets;
         if secrets.count() <= MAX_SECRETS && secrets.index.bytes <= MAX_SECRET_BYTES {
             return Ok(());

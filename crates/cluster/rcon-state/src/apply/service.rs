@@ -1,6 +1,6 @@
 //! Operations on services: their templates and VIPs are allocated here.
 
-use std::sync::Arc;
+use std::{mem::swap, sync::Arc};
 
 use rcon_proto::{
     Message, convert,
@@ -22,10 +22,14 @@ use crate::{
 };
 
 impl Transition {
-    pub(super) fn create_service(&mut self, service: &v1::Service) -> Result<(), Halt> {
+    pub(crate) fn create_service(&mut self, service: &v1::Service) -> Result<(), Halt> {
         self.cluster()?;
         let id: ServiceId = convert::id("service.id", &service.id)?;
         let name = service_name(service);
+        let namesake = self.state.service_by_name(name).and_then(|other| self.state.service(other));
+        if let Some(retiring) = namesake.filter(|other| other.is_retiring).map(|other| other.id.clone()) {
+            self.remove_service(&retiring)?;
+        }
         if let Some(other) = self.state.service_by_name(name).or(self.state.service(id).map(|_| id)) {
             let refusal = Refusal::already_exists(format!("service `{name}` already exists ({})", other.short()));
             return Err(refusal.hint(format!("change it with `rconctl service update {name}`, or choose another --name")).into());
@@ -37,6 +41,7 @@ impl Transition {
             status: service.status.clone(),
             ..v1::Service::default()
         };
+        self.record_change(None, new.spec.as_ref());
         self.store_spec(id, new)
     }
 
@@ -46,26 +51,29 @@ impl Transition {
             return self.roll_back_automatically(id, update);
         }
         let old = self.find_service(id)?;
-        let name = service_name(&old);
         if old.spec_version != update.spec_version {
-            return Err(Refusal::conflict(format!("service `{name}` was modified concurrently")).hint("read it again and retry").into());
+            return Err(Refusal::modified("service", service_name(&old)).into());
         }
-        let (spec, previous_spec) = match update.change() {
-            ServiceChange::Update
-                if self.state.follows(Rule::SafeUpdates)
-                    && (update.keep_previous_spec || self.keeps_rollback_target(&old, update.spec.as_ref())) =>
-            {
-                (update.spec.clone(), old.previous_spec.clone())
+        let mut new = self.successor(id, &old);
+        match update.change() {
+            ServiceChange::Update if self.guesses_failure(&old, update) => new.spec.clone_from(&update.spec),
+            ServiceChange::Update => replace_spec(&mut new, update.spec.clone()),
+            ServiceChange::Rollback => {
+                swap(&mut new.spec, &mut new.previous_spec);
+                swap(&mut new.has_served, &mut new.previous_has_served);
             }
-            ServiceChange::Update => (update.spec.clone(), old.spec.clone()),
-            ServiceChange::Rollback => (old.previous_spec.clone(), old.spec.clone()),
-            ServiceChange::Rebalance => (old.spec.clone(), old.previous_spec.clone()),
+            ServiceChange::Rebalance => {}
             ServiceChange::Create | ServiceChange::AutomaticRollback => return Err(Refusal::invalid("unknown kind of update").into()),
-        };
-        if spec.as_ref().map(|spec| (&spec.name, spec.mode)) != old.spec.as_ref().map(|spec| (&spec.name, spec.mode)) {
-            return Err(Refusal::invalid(format!("the name and mode of service `{name}` cannot be changed")).into());
         }
-        self.store_spec(id, v1::Service { spec, previous_spec, change: update.change, status: update.status.clone(), ..(*old).clone() })
+        check_identity(&old, new.spec.as_ref())?;
+        self.record_change(Some(&old), new.spec.as_ref());
+        self.store_spec(id, v1::Service { change: update.change, status: update.status.clone(), ..new })
+    }
+
+    /// A copy of a service that is about to change. Only the errors of a specification that has served excuse those of the next one.
+    pub(super) fn successor(&self, id: ServiceId, old: &v1::Service) -> v1::Service {
+        let had_server_errors = if old.has_served { self.state.has_server_errors(id) } else { old.had_server_errors };
+        v1::Service { had_server_errors, ..old.clone() }
     }
 
     /// Never refused, since it shares a transaction with other operations of the leader. Where the previous specification cannot be
@@ -74,14 +82,16 @@ impl Transition {
         let Some(old) = self.state.service(id).filter(|old| old.spec_version == update.spec_version).cloned() else { return Ok(()) };
         let mut status = update.status.clone().unwrap_or_default();
         let restored = v1::Service {
-            spec: old.previous_spec.clone(),
+            spec: update.spec.clone().filter(|_| self.state.follows(Rule::Releases)).or_else(|| old.previous_spec.clone()),
             previous_spec: None,
+            has_served: old.previous_has_served,
+            previous_has_served: false,
             change: update.change,
             status: Some(status.clone()),
-            ..old.clone()
+            ..self.successor(id, &old)
         };
         let before = self.state.clone();
-        match self.store_spec(id, restored) {
+        match check_identity(&old, restored.spec.as_ref()).and_then(|()| self.store_spec(id, restored)) {
             Err(Halt::Refused(_)) => {
                 self.state = before;
                 let progress = status.update.get_or_insert_default();
@@ -102,12 +112,13 @@ impl Transition {
         Ok(())
     }
 
-    pub(super) fn remove_service(&mut self, id: &[u8]) -> Result<(), Halt> {
+    pub(crate) fn remove_service(&mut self, id: &[u8]) -> Result<(), Halt> {
         let id: ServiceId = convert::id("service_id", id)?;
         let old = self.find_service(id)?;
         self.check_pins_migrated(id, None)?;
+        self.record_change(Some(&old), None);
         self.write_service(id, None);
-        self.leave_stack(&old);
+        self.leave_saved_stack(&old);
         self.unpin_all(id);
         let tasks: Vec<TaskId> = self.state.tasks_of_service(id).map(|(task, _)| task).collect();
         tasks.into_iter().try_for_each(|task| self.advance_desired_state(task, TaskState::Remove))
@@ -144,7 +155,7 @@ impl Transition {
     }
 
     /// Stores a service whose specification is new. Its `addresses` and `ports` are still those of the one before.
-    pub(super) fn store_spec(&mut self, id: ServiceId, mut service: v1::Service) -> Result<(), Halt> {
+    pub(crate) fn store_spec(&mut self, id: ServiceId, mut service: v1::Service) -> Result<(), Halt> {
         let spec = service.spec.clone().ok_or_else(|| Refusal::invalid("the service has no such specification"))?;
         validate::service_name(&spec.name)?;
         validate::labels("labels", &spec.labels)?;
@@ -174,6 +185,7 @@ impl Transition {
         service.released_addresses = service.released_addresses.iter().filter(is_wanted_back).cloned().collect();
         self.keep_addresses_in_use(id, &mut service, &earlier);
         (service.version, service.spec_version, service.updated_ms) = (self.index, self.index, self.time_ms);
+        service.verdict = None;
         if spec.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_none() {
             self.unpin_all(id);
         }
@@ -232,4 +244,27 @@ impl Transition {
         self.state.workloads.services.insert(id, Arc::new(v1::Service { version: self.index, status, ..old }));
         self.dirty.keys.insert(ObjectKey::Service(id));
     }
+}
+
+/// Gives a service the specification of an update. A previous one that has served stays in place of a current one that has not.
+pub(super) fn replace_spec(service: &mut v1::Service, spec: Option<v1::ServiceSpec>) {
+    let old = std::mem::replace(&mut service.spec, spec);
+    let serves_alike = old
+        .as_ref()
+        .zip(service.spec.as_ref())
+        .is_some_and(|(old, new)| old.task == new.task && old.endpoint == new.endpoint && old.routes == new.routes);
+    if service.has_served || !service.previous_has_served {
+        (service.previous_spec, service.previous_has_served) = (old, service.has_served);
+    }
+    service.has_served &= serves_alike;
+}
+
+/// Refuses a specification with another name or mode than the service has.
+pub(crate) fn check_identity(old: &v1::Service, spec: Option<&v1::ServiceSpec>) -> Result<(), Halt> {
+    if spec.map(|spec| (&spec.name, spec.mode)) == old.spec.as_ref().map(|spec| (&spec.name, spec.mode)) {
+        return Ok(());
+    }
+    let name = service_name(old);
+    let refusal = Refusal::invalid(format!("the name and mode of service `{name}` cannot be changed"));
+    Err(refusal.hint(format!("remove it first: `rconctl service rm {name}`")).into())
 }

@@ -1,177 +1,138 @@
-//! Saves the services of a stack before a deploy, and restores them.
+//! The list of a stack's releases, and the releases that changes of single services make.
 
 use std::sync::Arc;
 
-use rcon_proto::{convert, v1};
-use rcon_types::ServiceId;
+use rcon_proto::v1::{self, ObjectAction, ReleaseKind, VerdictState};
 
-use super::{Halt, Transition, login::image_of};
+use super::{Transition, image_of, verdict::is_progressing};
 use crate::{
-    RollbackStep, SKIPPABLE_DEPLOY_MS,
-    error::Refusal,
-    stacks::{specs, stack_of},
-    validate,
-    workloads::service_name,
+    ObjectKey, last_served,
+    limits::{KEPT_RELEASES, RELEASE_JOIN_MS},
+    migrate::Rule,
+    stacks::versions,
 };
 
-/// The entries of a stack's history, and the names in each list of an entry. Both shape the replicated state, so they cannot change.
-const HISTORY_ENTRIES: usize = 10;
-const HISTORY_NAMES: usize = 10;
-
 impl Transition {
-    pub(super) fn save_stack(&mut self, save: &v1::SaveStack) -> Result<(), Halt> {
-        let deploy = save.deploy.as_ref().ok_or_else(|| Refusal::invalid("field `deploy` is missing"))?;
-        validate::text("stack", &deploy.stack)?;
-        deploy.changed.iter().chain(&deploy.pruned).try_for_each(|name| validate::service_name(name))?;
-        let old = self.state.saved_stack(&deploy.stack);
-        if old.map_or(0, |old| old.version) != save.version {
-            return Err(modified_concurrently(&deploy.stack).into());
+    /// Precedes a user's change of one service: its creation, its removal, or a new specification. Scaling alone makes no release.
+    pub(super) fn record_change(&mut self, old: Option<&v1::Service>, new: Option<&v1::ServiceSpec>) {
+        if !self.state.follows(Rule::Releases) || old.is_some_and(|old| old.is_retiring) {
+            return;
         }
-        if deploy.changed.is_empty() && deploy.pruned.is_empty() {
-            self.forget_empty_stack(&deploy.stack);
-            return Ok(());
-        }
-        let has_failed = |service: &v1::Service| {
-            let is_recent = self.time_ms < service.updated_ms.saturating_add(SKIPPABLE_DEPLOY_MS);
-            let is_replaced = deploy.changed.iter().any(|name| name == service_name(service));
-            is_recent && is_replaced && self.keeps_rollback_target(service, None)
-        };
-        let saved = old.filter(|_| save.keep_services).cloned().unwrap_or_else(|| self.capture_stack(&deploy.stack, has_failed));
-        let earlier = saved.deployed.iter().filter(|name| !deploy.changed.contains(name) && self.state.service_by_name(name).is_some());
-        let deployed = earlier.chain(&deploy.changed).cloned().collect();
-        let history = self.extend_history(deploy, false);
-        self.write_stack(v1::SavedStack {
-            history,
-            deployed,
-            version: self.index,
-            changed: deploy.changed.clone(),
-            pruned: deploy.pruned.clone(),
-            deploy_ms: self.time_ms,
-            skips_deploy: save.keep_services,
-            ..saved
-        });
-        Ok(())
-    }
-
-    pub(super) fn restore_stack(&mut self, restore: &v1::RestoreStack) -> Result<(), Halt> {
-        let before = self.state.clone();
-        let saved = before.saved_stack(&restore.stack).filter(|saved| saved.version == restore.version);
-        let steps = before.stack_rollback(saved.ok_or_else(|| modified_concurrently(&restore.stack))?);
-        let is_as_read = steps.iter().zip(&restore.services).all(|(step, read)| {
-            step.current
-                .map_or(read.spec_version == 0, |service| service.id == read.service_id && service.spec_version == read.spec_version)
-        });
-        if !is_as_read || steps.len() != restore.services.len() {
-            return Err(modified_concurrently(&restore.stack).into());
-        }
-        let names = |kept: bool| steps.iter().filter(|step| step.target.is_some() == kept).map(|step| step.name.to_owned()).collect();
-        let change = v1::StackDeploy { stack: restore.stack.clone(), changed: names(true), pruned: names(false) };
-        let history = self.extend_history(&change, true);
-        let replaced = v1::SavedStack { deployed: change.changed, history, ..self.capture_stack(&restore.stack, |_| false) };
-        for service in steps.iter().filter_map(|step| step.current) {
-            self.release_ports_and_routes(service)?;
-        }
-        for (step, read) in steps.into_iter().zip(&restore.services) {
-            self.restore_service(step, read)?;
-        }
-        self.write_stack(replaced);
-        Ok(())
-    }
-
-    /// Follows the removal of a service. A deploy prunes first, so its stack may have no service for a moment.
-    pub(super) fn leave_stack(&mut self, service: &v1::Service) {
-        let Some(stack) = stack_of(service) else { return };
-        let Some(saved) = self.state.workloads.stacks.get_mut(stack) else { return };
-        let (saved, name) = (Arc::make_mut(saved), service_name(service));
-        let is_pruned = saved.pruned.iter().any(|other| other == name);
-        saved.changed.retain(|other| other != name);
-        saved.deployed.retain(|other| other != name);
-        saved.pruned.retain(|other| other != name);
-        if !is_pruned {
-            self.forget_empty_stack(stack);
+        let old = old.and_then(|old| old.spec.as_ref());
+        let Some(name) = new.or(old).map(|spec| spec.name.as_str()) else { return };
+        let unscaled = |spec: &v1::ServiceSpec| v1::ServiceSpec { replicas: None, docker_spec: String::new(), ..spec.clone() };
+        let (from, to) = (old.and_then(v1::ServiceSpec::stack), new.and_then(v1::ServiceSpec::stack));
+        if from != to {
+            self.join_release(from, name, ObjectAction::Remove);
+            self.join_release(to, name, ObjectAction::Create);
+        } else if to.is_some() && old.map(unscaled) != new.map(unscaled) {
+            self.join_release(to, name, ObjectAction::Update);
         }
     }
 
-    fn extend_history(&self, change: &v1::StackDeploy, rollback: bool) -> Vec<v1::StackHistoryEntry> {
-        let entry = v1::StackHistoryEntry {
-            time_ms: self.time_ms,
-            rollback,
-            changed: change.changed.iter().take(HISTORY_NAMES).cloned().collect(),
-            removed: change.pruned.iter().take(HISTORY_NAMES).cloned().collect(),
-            changed_count: change.changed.len() as u64,
-            removed_count: change.pruned.len() as u64,
-        };
-        let earlier = self.state.saved_stack(&change.stack).into_iter().flat_map(|saved| &saved.history).cloned();
-        std::iter::once(entry).chain(earlier).take(HISTORY_ENTRIES).collect()
+    /// Makes `release` the current one, before any of its changes. The one that it replaces keeps the services as they are.
+    pub(super) fn open_release(&mut self, name: &str, mut release: v1::Release, replaced_verdict: Option<v1::Verdict>) {
+        let (services, progressing) = (self.capture_services(name, |_| false), self.verdict(VerdictState::Progressing));
+        let superseded = self.verdict(VerdictState::Superseded);
+        (release.time_ms, release.updated_ms) = (self.time_ms, self.time_ms);
+        let stack = self.edit_stack(name);
+        let number = stack.releases.first().map_or(0, |current| current.number) + 1;
+        if let Some(replaced) = stack.releases.first_mut() {
+            replaced.services = services;
+            if replaced_verdict.is_some() {
+                replaced.verdict = replaced_verdict;
+            } else if is_progressing(replaced.verdict.as_ref()) {
+                replaced.verdict = Some(v1::Verdict { reason: format!("release {number} has replaced it"), ..superseded });
+            }
+            if release.kind() != ReleaseKind::Deploy && release.variables.is_none() {
+                release.variables.clone_from(&replaced.variables);
+            }
+        }
+        stack.releases.insert(0, v1::Release { number, verdict: Some(progressing), has_served: false, services: Vec::new(), ..release });
+        for dropped in trim_releases(stack) {
+            self.release_secrets_of(&dropped.services);
+        }
     }
 
-    /// The stack as it is. A service that `has_failed` is saved with its previous specification.
-    fn capture_stack(&self, stack: &str, has_failed: impl Fn(&v1::Service) -> bool) -> v1::SavedStack {
+    /// A stack, with a new version. It is created if it does not exist.
+    pub(crate) fn edit_stack(&mut self, name: &str) -> &mut v1::Stack {
+        // Marking them again would make a transaction that changes all of its services quadratic.
+        if self.state.stack(name).is_none_or(|stack| stack.version != self.index) {
+            self.dirty.keys.extend(self.state.members(name).map(|(id, _)| ObjectKey::Service(id)));
+        }
+        let stack = Arc::make_mut(self.state.workloads.stacks.entry(name.to_owned()).or_default());
+        (stack.name, stack.version) = (name.to_owned(), self.index);
+        stack
+    }
+
+    pub(super) fn forget_stack(&mut self, name: &str) {
+        if let Some(stack) = self.state.workloads.stacks.remove(name) {
+            stack.releases.iter().for_each(|release| self.release_secrets_of(&release.services));
+        }
+    }
+
+    /// The services of a stack with their logins. One that `has_failed` has its previous specification.
+    pub(crate) fn capture_services(&self, stack: &str, has_failed: impl Fn(&v1::Service) -> bool) -> Vec<v1::SavedService> {
         let services = self.state.services_of_stack(stack).into_values().map(|(id, service)| {
             let spec = if has_failed(service) { service.previous_spec.clone() } else { service.spec.clone() };
             let login = spec.as_ref().and_then(|spec| self.state.workloads.logins.own(id, image_of(spec.task.as_ref())?)).cloned();
             v1::SavedService { spec, login }
         });
-        v1::SavedStack {
-            name: stack.to_owned(),
-            version: self.index,
-            saved_ms: self.time_ms,
-            services: services.collect(),
-            ..Default::default()
-        }
+        services.collect()
     }
 
-    /// Lets services swap them within the transaction. Allocated numbers stay, so that the service gets them again.
-    fn release_ports_and_routes(&mut self, service: &v1::Service) -> Result<(), Halt> {
-        let mut service = service.clone();
-        let id: ServiceId = convert::id("service.id", &service.id)?;
-        if let Some(spec) = &mut service.spec {
-            spec.routes.clear();
-            service.ports.retain(|port| spec.endpoint.as_ref().is_none_or(|endpoint| !endpoint.ports.contains(port)));
-        }
-        self.state.workloads.write_service(id, Some(service));
-        Ok(())
+    /// Follows the removal of saved services.
+    pub(crate) fn release_secrets_of(&mut self, services: &[v1::SavedService]) {
+        self.released_secrets.extend(services.iter().flat_map(versions).map(|(id, _)| id));
     }
 
-    fn restore_service(&mut self, step: RollbackStep<'_>, read: &v1::SetServiceStatus) -> Result<(), Halt> {
-        let Some(spec) = step.target else { return self.remove_service(&read.service_id) };
-        let id: ServiceId = convert::id("service_id", &read.service_id)?;
-        let (image, status) = (image_of(spec.task.as_ref()).map(str::to_owned), read.status.clone());
-        match step.current {
-            None => self.create_service(&v1::Service { id: read.service_id.clone(), spec: Some(spec), status, ..Default::default() })?,
-            Some(old) if old.spec.as_ref().is_some_and(|old| old.mode != spec.mode) => {
-                let refusal = Refusal::invalid(format!("the mode of service `{}` cannot be changed", step.name));
-                return Err(refusal.hint(format!("remove it first: `rconctl service rm {}`", step.name)).into());
-            }
-            Some(old) => {
-                let change = v1::ServiceChange::Rollback.into();
-                self.store_spec(id, v1::Service { spec: Some(spec), previous_spec: old.spec.clone(), change, status, ..old.clone() })?;
-            }
+    fn join_release(&mut self, stack: Option<&str>, service: &str, action: ObjectAction) {
+        let Some(stack) = stack.filter(|stack| self.releasing.as_deref() != Some(*stack)) else { return };
+        if action == ObjectAction::Remove && self.state.members(stack).filter(|(_, member)| !member.is_retiring).nth(1).is_none() {
+            return self.forget_stack(stack);
         }
-        if let Some((login, image)) = step.login.zip(image) {
-            self.copy_login(login, id, &image);
+        let current = self.state.stack(stack).and_then(|stack| stack.releases.first());
+        if !current.is_some_and(|current| is_open(current, self.time_ms)) {
+            let orphans = current.map(|current| current.orphans.clone()).unwrap_or_default();
+            self.open_release(stack, v1::Release { kind: ReleaseKind::Update.into(), orphans, ..Default::default() }, None);
         }
-        Ok(())
-    }
-
-    fn forget_empty_stack(&mut self, stack: &str) {
-        if self.state.services().all(|(_, service)| stack_of(service) != Some(stack)) {
-            self.forget_stack(stack);
-        }
-    }
-
-    fn forget_stack(&mut self, stack: &str) {
-        if let Some(old) = self.state.workloads.stacks.remove(stack) {
-            self.released_secrets.extend(specs(&old).flat_map(v1::ServiceSpec::secrets).filter_map(v1::SecretReference::id));
-        }
-    }
-
-    fn write_stack(&mut self, saved: v1::SavedStack) {
-        self.forget_stack(&saved.name);
-        self.state.workloads.stacks.insert(saved.name.clone(), Arc::new(saved));
+        let (time_ms, verdict) = (self.time_ms, self.verdict(VerdictState::Progressing));
+        let Some(release) = self.edit_stack(stack).releases.first_mut() else { return };
+        (release.updated_ms, release.verdict, release.has_served) = (time_ms, Some(verdict), false);
+        release.orphans.retain(|orphan| orphan != service);
+        list_change(release, service, action);
     }
 }
 
-fn modified_concurrently(stack: &str) -> Refusal {
-    Refusal::conflict(format!("stack `{stack}` was modified concurrently")).hint("read it again and retry")
+/// Removes the oldest releases beyond the limit, and returns them. The last one that has served stays.
+pub(crate) fn trim_releases(stack: &mut v1::Stack) -> Vec<v1::Release> {
+    let target = last_served(stack).map(|release| release.number);
+    let mut dropped = Vec::new();
+    while stack.releases.len() > KEPT_RELEASES {
+        let keeps_oldest = stack.releases.last().map(|oldest| oldest.number) == target;
+        let position = stack.releases.len() - 1 - usize::from(keeps_oldest);
+        dropped.push(stack.releases.remove(position));
+    }
+    dropped
+}
+
+/// Whether the change of a service joins a release. One that is only judged again has to stay a rollback target.
+fn is_open(release: &v1::Release, now_ms: u64) -> bool {
+    let is_unfinished = is_progressing(release.verdict.as_ref()) && !release.has_served;
+    release.kind() == ReleaseKind::Update && (is_unfinished || now_ms < release.updated_ms.saturating_add(RELEASE_JOIN_MS))
+}
+
+/// Keeps the three lists sorted, and relative to the release before.
+fn list_change(release: &mut v1::Release, service: &str, action: ObjectAction) {
+    let [was_created, was_updated, was_removed] = [&mut release.created, &mut release.updated, &mut release.removed]
+        .map(|names| names.binary_search_by(|name| name.as_str().cmp(service)).map(|position| names.remove(position)).is_ok());
+    let existed = was_updated || was_removed || (!was_created && action != ObjectAction::Create);
+    let names = match (existed, action != ObjectAction::Remove) {
+        (false, true) => &mut release.created,
+        (true, true) => &mut release.updated,
+        (true, false) => &mut release.removed,
+        (false, false) => return,
+    };
+    let position = names.partition_point(|name| name.as_str() < service);
+    names.insert(position, service.to_owned());
 }

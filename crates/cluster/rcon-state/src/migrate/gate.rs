@@ -84,6 +84,11 @@ fn keeps_running(state: &State, op: &Op, has_certificate: bool) -> bool {
         | Op::RemoveService(_)
         | Op::SaveStack(_)
         | Op::RestoreStack(_)
+        | Op::BeginRelease(_)
+        | Op::StageRelease(_)
+        | Op::CommitRelease(_)
+        | Op::SetReleaseVerdict(_)
+        | Op::SetServiceVerdict(_)
         | Op::PinSlot(_)
         | Op::PutRegistryLogin(_) => false,
     }

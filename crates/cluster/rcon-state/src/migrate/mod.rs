@@ -9,7 +9,10 @@ mod gate;
 mod logins;
 mod nodes;
 mod pins;
+mod releases;
+mod rollback_target;
 mod rules;
+mod saved_stacks;
 
 use rcon_proto::{
     format::{CURRENT, PREVIOUS},
@@ -96,6 +99,10 @@ impl Transition {
         let written = self.write_cluster(&v1::Cluster { encrypt_overlays, ..cluster.clone() });
         if begins(Rule::CopyIds) {
             self.issue_copy_ids();
+        }
+        if begins(Rule::Releases) {
+            self.mark_served_services();
+            self.migrate_stacks();
         }
         written
     }

@@ -40,6 +40,8 @@ pub(crate) enum Rule {
     DefaultEncryption,
     /// The history of a slot keeps its last assigned task while that is on an outdated node.
     OutdatedHistory,
+    /// Stacks have releases, and verdicts say which specification a rollback restores.
+    Releases,
 }
 
 impl Rule {
@@ -51,7 +53,7 @@ impl Rule {
             Self::Names | Self::PlacementCheck | Self::Secrets => 4,
             Self::NetworkOptions | Self::Traffic | Self::SafeUpdates | Self::ServiceLogins | Self::Claims => 6,
             Self::CopyIds | Self::Listening => 7,
-            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory => 8,
+            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory | Self::Releases => 8,
         }
     }
 

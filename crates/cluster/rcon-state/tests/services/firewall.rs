@@ -56,13 +56,8 @@ fn a_port_from_before_level_8_is_exempt_until_it_is_removed_or_reaches_further()
 fn the_rollback_of_a_stack_keeps_an_exemption() {
     let of_stack = |target| v1::ServiceSpec { labels: [(STACK_LABEL.into(), "shop".into())].into(), ..web(&[port(80, target)]) };
     let mut world = upgraded_with(of_stack(80));
-    let deploy = v1::StackDeploy { stack: "shop".into(), changed: vec!["web".into()], pruned: Vec::new() };
-    world.apply([Op::SaveStack(v1::SaveStack { deploy: Some(deploy), ..Default::default() })]).unwrap();
     world.run([world.change(1, ServiceChange::Update, Some(of_stack(8000)))]);
-
-    let (service, version) = (world.service(1), world.state.saved_stack("shop").unwrap().version);
-    let services = vec![v1::SetServiceStatus { service_id: service.id.clone(), spec_version: service.spec_version, status: None }];
-    world.apply([Op::RestoreStack(v1::RestoreStack { stack: "shop".into(), version, services })]).unwrap();
+    world.run([world.commit(world.rollback_to(1))]);
     assert_eq!(world.service(1).ports, [port(80, 80)]);
     assert!(firewalled(&world).is_empty());
 }

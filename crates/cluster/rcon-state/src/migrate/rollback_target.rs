@@ -1,4 +1,5 @@
-//! Decides whether a service's specification is known to work, so that a rollback may return to it.
+//! Guesses whether a service's specification works, so that a rollback may return to it. Only entries from before verdicts, and the
+//! migration, depend on that.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +10,19 @@ use rcon_proto::{
 };
 use rcon_types::ServiceId;
 
-use super::Transition;
-use crate::{has_unconfirmed_routes, migrate::Rule};
+use super::Rule;
+use crate::apply::Transition;
+
+/// Failed deploys and updates that have stayed for this long are in use, so a rollback does not skip them.
+pub(super) const SKIPPABLE_DEPLOY_MS: u64 = 24 * 3_600_000;
 
 impl Transition {
+    /// Whether an old entry's update leaves the previous specification alone.
+    pub(crate) fn guesses_failure(&self, old: &v1::Service, update: &v1::UpdateService) -> bool {
+        let guesses = self.state.follows(Rule::SafeUpdates) && !self.state.follows(Rule::Releases);
+        guesses && (update.keep_previous_spec || self.keeps_rollback_target(old, update.spec.as_ref()))
+    }
+
     /// Whether an update to `new` leaves the previous specification alone, because the current one is not known to work.
     pub(super) fn keeps_rollback_target(&self, old: &v1::Service, new: Option<&v1::ServiceSpec>) -> bool {
         has_unconfirmed_routes(old, self.time_ms) || (has_unfinished_update(old, new) && !self.has_proven_itself(old))
@@ -21,8 +31,9 @@ impl Transition {
     /// The value of `routes_unconfirmed_ms` for a service that is stored with a new specification. It still has the old value.
     ///
     /// An update to closed ports converges, so its status does not show that it has taken the site down.
-    pub(super) fn routes_unconfirmed_ms(&self, id: ServiceId, service: &v1::Service) -> u64 {
-        let Some(spec) = service.spec.as_ref().filter(|_| self.state.follows(Rule::Listening)) else { return 0 };
+    pub(crate) fn routes_unconfirmed_ms(&self, id: ServiceId, service: &v1::Service) -> u64 {
+        let guesses = self.state.follows(Rule::Listening) && !self.state.follows(Rule::Releases);
+        let Some(spec) = service.spec.as_ref().filter(|_| guesses) else { return 0 };
         let ports = routed_ports(spec);
         let is_moved = || service.previous_spec.as_ref().is_some_and(|previous| !routed_ports(previous).is_subset(&ports));
         let since_ms = match service.change() {
@@ -37,7 +48,7 @@ impl Transition {
     }
 
     /// Records that the routes of a task's service work, if the task's new status shows that.
-    pub(super) fn confirm_routes(&mut self, task: &v1::Task) {
+    pub(crate) fn confirm_routes(&mut self, task: &v1::Task) {
         let Ok(id) = ServiceId::from_slice(&task.service_id) else { return };
         let Some(service) = self.state.service(id).filter(|service| service.routes_unconfirmed_ms != 0) else { return };
         if service.spec.as_ref().is_some_and(|spec| self.may_serve_on(task, &routed_ports(spec))) {
@@ -69,6 +80,11 @@ impl Transition {
         };
         wanted.peek().is_some() && wanted.all(is_proven)
     }
+}
+
+/// Whether a recent update has moved the service's routes to ports on which no task has listened since.
+const fn has_unconfirmed_routes(service: &v1::Service, now_ms: u64) -> bool {
+    service.routes_unconfirmed_ms != 0 && now_ms < service.routes_unconfirmed_ms.saturating_add(SKIPPABLE_DEPLOY_MS)
 }
 
 /// Whether the latest update has failed, or is one that `new` only continues: with the same tasks, but for their secrets' versions.
