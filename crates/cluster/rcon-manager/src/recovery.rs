@@ -160,6 +160,26 @@ mod tests {
     }
 
     #[test]
+    fn a_restored_stack_has_its_releases_and_gives_out_later_tickets() {
+        let mut fixture = Fixture::new();
+        for _ in 0..2 {
+            let change = v1::ReleaseChange { release: Some(Default::default()), ..Default::default() };
+            fixture.apply(vec![v1::op::Op::CommitRelease(v1::CommitRelease {
+                stack: "shop".to_owned(),
+                version: fixture.state.stack("shop").map_or(0, |stack| stack.version),
+                ticket: fixture.state.revision().0,
+                data: Some(v1::ReleaseData { bytes: change.encode_to_vec().into() }),
+                ..Default::default()
+            })]);
+        }
+        let state = unpack(&pack(&fixture.state).unwrap(), None).unwrap();
+        let restored = on_new_host(&state, description(9), "10.0.0.9:2377", &requested_key(), now()).unwrap().state;
+        let stack = restored.stack("shop").unwrap();
+        assert_eq!((Some(stack), stack.releases.len()), (fixture.state.stack("shop"), 2));
+        assert!(stack.ticket < restored.revision().0);
+    }
+
+    #[test]
     fn a_backup_of_a_locked_cluster_opens_with_its_key_alone() {
         let mut fixture = Fixture::new();
         let (key, other) = (UnlockKey::generate().unwrap(), UnlockKey::generate().unwrap());

@@ -1,6 +1,7 @@
 //! Services that share volumes are placed and moved so that all of them run.
 
 use rcon_proto::{
+    Message,
     services::STACK_LABEL,
     v1::{self, VolumeContent, op::Op},
 };
@@ -18,11 +19,6 @@ fn in_stack(spec: Spec) -> Spec {
     spec.with(|spec| drop(spec.labels.insert(STACK_LABEL.into(), "shop".into())))
 }
 
-fn announce(cluster: &mut Cluster, services: [&str; 2]) {
-    let deploy = v1::StackDeploy { stack: "shop".into(), changed: services.map(String::from).into(), ..Default::default() };
-    cluster.log.apply(vec![Op::SaveStack(v1::SaveStack { deploy: Some(deploy), ..Default::default() })]);
-}
-
 #[test]
 fn services_that_a_third_one_joins_start_on_a_node_with_room_for_all() {
     let mut cluster = Cluster::running(2, web(1).memory(NODE_MEMORY / 2));
@@ -36,25 +32,28 @@ fn services_that_a_third_one_joins_start_on_a_node_with_room_for_all() {
 
 #[test]
 fn the_first_task_of_a_stack_waits_for_the_services_that_follow_it() {
-    for (is_announced, pause_s) in [(true, 20), (false, 1)] {
-        let mut cluster = Cluster::new(2);
-        if is_announced {
-            announce(&mut cluster, ["prepare", "db"]);
-        }
-        cluster.create(in_stack(service("prepare", &["data"])));
-        cluster.run(pause_s);
-        cluster.create(in_stack(service("db", &["data"]).constraint("node.hostname==h2")));
-        cluster.run(5);
-        assert_eq!(["prepare", "db"].map(|name| cluster.nodes_of(name)), [[2]; 2]);
-    }
+    let mut cluster = Cluster::new(2);
+    cluster.create(in_stack(service("prepare", &["data"])));
+    cluster.run(1);
+    cluster.create(in_stack(service("db", &["data"]).constraint("node.hostname==h2")));
+    cluster.run(5);
+    assert_eq!(["prepare", "db"].map(|name| cluster.nodes_of(name)), [[2]; 2]);
 }
 
 #[test]
-fn an_interrupted_deploy_holds_its_tasks_for_30_seconds() {
-    let mut cluster = Cluster::new(1);
-    announce(&mut cluster, ["prepare", "db"]);
-    cluster.create(in_stack(service("prepare", &["data"])));
-    assert_eq!(cluster.run(40), ["31 up 1 v1"]);
+fn the_tasks_of_a_deploy_wait_for_no_further_service() {
+    let mut cluster = Cluster::new(2);
+    let write = |(number, spec): (u8, Spec)| v1::ServiceWrite {
+        service_id: vec![number; 16].into(),
+        spec: Some(in_stack(spec).0),
+        ..Default::default()
+    };
+    let services = [(1, service("prepare", &["data"])), (2, service("db", &["data"]).constraint("node.hostname==h2"))].map(write);
+    let change = v1::ReleaseChange { release: Some(Default::default()), services: services.into(), ..Default::default() };
+    let data = Some(v1::ReleaseData { bytes: change.encode_to_vec().into() });
+    cluster.log.apply(vec![Op::CommitRelease(v1::CommitRelease { stack: "shop".into(), data, ..Default::default() })]);
+    cluster.run(2);
+    assert_eq!(["prepare", "db"].map(|name| cluster.nodes_of(name)), [[2]; 2]);
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Which transactions a leader still writes when its disk is nearly full and no other manager can take over.
 
-use rcon_proto::v1::{self, op::Op};
+use rcon_proto::{
+    Message,
+    v1::{self, op::Op},
+};
 
 /// What a transaction is for, in the order in which a full disk stops them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,9 +30,11 @@ impl Purpose {
     }
 }
 
-const fn is_growth(op: &Op) -> bool {
-    if let Op::SaveStack(v1::SaveStack { deploy: Some(deploy), .. }) = op {
-        return !deploy.changed.is_empty();
+fn is_growth(op: &Op) -> bool {
+    if let Op::CommitRelease(commit) = op {
+        let whole = commit.data.as_ref().filter(|_| commit.staged_bytes == 0);
+        let change = whole.and_then(|data| v1::ReleaseChange::decode(data.bytes.clone()).ok());
+        return change.is_none_or(|change| change.services.len() + change.secrets.len() + change.created_networks.len() > 0);
     }
     matches!(
         op,
@@ -42,7 +47,7 @@ const fn is_growth(op: &Op) -> bool {
             | Op::PutToken(_)
             | Op::CreateService(_)
             | Op::UpdateService(_)
-            | Op::RestoreStack(_)
+            | Op::StageRelease(_)
             | Op::PutRegistryLogin(_)
             | Op::PutSecret(_)
             | Op::PutCertificate(_)
@@ -62,7 +67,7 @@ const fn is_recovery(op: &Op) -> bool {
             | Op::RemoveEndpoint(_)
             | Op::RemoveToken(_)
             | Op::RemoveService(_)
-            | Op::SaveStack(_)
+            | Op::CommitRelease(_)
             | Op::SetDesiredState(_)
             | Op::ReleaseTask(_)
             | Op::RemoveSecret(_)
@@ -76,13 +81,14 @@ mod tests {
     #[test]
     fn a_removal_admits_the_planners_operations_beside_it_but_not_a_users_creation() {
         let (stop, task) = (Op::SetDesiredState(v1::SetDesiredState::default()), Op::CreateTask(v1::Task::default()));
-        let save = |changed| {
-            let deploy = Some(v1::StackDeploy { changed, pruned: vec!["old".to_owned()], ..Default::default() });
-            Op::SaveStack(v1::SaveStack { deploy, ..Default::default() })
+        let commit = |services| {
+            let change = v1::ReleaseChange { services, removed_services: vec![Default::default()], ..Default::default() };
+            let data = Some(v1::ReleaseData { bytes: change.encode_to_vec().into() });
+            Op::CommitRelease(v1::CommitRelease { data, ..Default::default() })
         };
         for (ops, expected) in [
-            (vec![save(Vec::new())], Purpose::Recovery),
-            (vec![save(vec!["web".to_owned()])], Purpose::Growth),
+            (vec![commit(Vec::new())], Purpose::Recovery),
+            (vec![commit(vec![v1::ServiceWrite::default()])], Purpose::Growth),
             (vec![Op::RemoveService(Default::default())], Purpose::Recovery),
             (vec![task.clone(), stop.clone()], Purpose::Recovery),
             (vec![task, Op::ReportTask(v1::TaskReport::default())], Purpose::Maintenance),

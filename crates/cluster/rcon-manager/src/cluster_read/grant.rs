@@ -72,7 +72,8 @@ mod tests {
         let update = Some(v1::UpdateStatus { message: secret(), ..Default::default() });
         let status = Some(v1::ServiceStatus { update, ..Default::default() });
         let failed = Some(v1::TaskStatus { error: secret(), hint: secret(), ..Default::default() });
-        let service = Some(v1::Service { spec: spec.clone(), previous_spec: spec, status, ..Default::default() });
+        let verdict = Some(v1::Verdict { reason: secret(), hint: secret(), log: secret(), notes: vec![secret()], ..Default::default() });
+        let service = Some(v1::Service { spec: spec.clone(), previous_spec: spec, status, verdict, ..Default::default() });
         let network_spec = v1::NetworkSpec { options: options(), ipam_options: options(), ..Default::default() };
         let network = v1::Network { spec: Some(network_spec), ..Default::default() };
         let mut response = v1::ReadClusterResponse {

@@ -55,6 +55,7 @@ fn service(service: &mut v1::Service) {
         spec,
         previous_spec,
         status,
+        verdict,
         id: _,
         version: _,
         created_ms: _,
@@ -68,10 +69,24 @@ fn service(service: &mut v1::Service) {
         routes_unconfirmed_ms: _,
         mesh_routes: _,
         firewalled_ports: _,
+        has_served: _,
+        previous_has_served: _,
+        had_server_errors: _,
+        handovers: _,
+        is_retiring: _,
     } = service;
     spec.iter_mut().for_each(service_spec);
     previous_spec.iter_mut().for_each(service_spec);
     status.iter_mut().for_each(service_status);
+    verdict.iter_mut().for_each(self::verdict);
+}
+
+fn verdict(verdict: &mut v1::Verdict) {
+    let v1::Verdict { reason, hint, log, notes, state: _, time_ms: _, task: _ } = verdict;
+    reason.clear();
+    hint.clear();
+    log.clear();
+    notes.clear();
 }
 
 fn service_spec(spec: &mut v1::ServiceSpec) {
@@ -92,6 +107,8 @@ fn service_spec(spec: &mut v1::ServiceSpec) {
         required_volumes: _,
         routes: _,
         policy: _,
+        has_built_image: _,
+        job_deadline_ms: _,
     } = spec;
     docker_spec.clear();
     task.iter_mut().for_each(task_spec);

@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::{services::STACK_LABEL, v1};
+use rcon_proto::v1;
 use rcon_state::State;
 
 use super::mounts;
 
 /// The most slots of one service, and the most slots of one group, that a placement considers.
 const MAX_SLOTS: usize = 64;
-/// How long first placements wait for the services that a deploy has announced.
-const ANNOUNCED_DEPLOY_MS: u64 = 30_000;
-/// How long they wait for the next service of a client that announces none, such as `docker stack deploy`.
+/// How long first placements wait for the next service of a client that writes them one by one, such as `docker stack deploy`.
 const NEXT_SERVICE_MS: u64 = 2_000;
 
 /// A slot, by the template of its next task.
@@ -58,14 +56,11 @@ impl<'a> Sharing<'a> {
     }
 }
 
-/// Until when more services of the template's stack are expected. A deploy writes them one by one, and any may share its volumes.
+/// Until when more services of the template's stack are expected, of which any may share its volumes. Other releases than those of
+/// single changes have all their services at once.
 pub(crate) fn deploy_ends_ms(state: &State, template: &v1::Template) -> Option<u64> {
-    let own = service(state, &template.service_name)?;
-    let stack = own.spec.as_ref()?.labels.get(STACK_LABEL)?;
-    if let Some(saved) = state.saved_stack(stack).filter(|saved| saved.changed.contains(&template.service_name)) {
-        let is_expected = |name: &String| service(state, name).is_none_or(|other| other.version < saved.version);
-        return saved.changed.iter().any(is_expected).then(|| saved.deploy_ms.saturating_add(ANNOUNCED_DEPLOY_MS));
-    }
+    let stack = service(state, &template.service_name)?.spec.as_ref()?.stack()?;
+    state.stack(stack)?.releases.first().filter(|current| current.kind() == v1::ReleaseKind::Update)?;
     let newest_ms = state.services_of_stack(stack).values().map(|(_, other)| other.created_ms).max()?;
     Some(newest_ms.saturating_add(NEXT_SERVICE_MS))
 }
