@@ -47,7 +47,7 @@ fn a_released_automatic_backup_restores_with_its_saved_stack() {
         let [backup, key] = [automatic_backup(&data), data.join("age-key")].map(|path| quoted(&path));
         run(&cluster, "h1", &format!("rconctl swarm restore --advertise-addr 10.99.0.11 --key-file {key} {backup}")).unwrap();
         assert_as_recorded(&cluster, &data.join("outage.json"));
-        cluster.rconctl("h1").line("stack rollback --detach site").unwrap();
+        roll_back_stack(&cluster);
         eventually_prints(&cluster, "h1", "rconctl stack services --format {{.Name}} site", "site_web");
     }
 }
@@ -88,10 +88,19 @@ fn assert_standby_takes_over(cluster: &Cluster) {
     eventually_prints(cluster, "h1", read, "orders.1 on h2\nin the image\nafter the outage");
 }
 
+/// The two recorded deploys have become releases, and the first is the target.
+fn roll_back_stack(cluster: &Cluster) {
+    let history = "rconctl stack history --format {{.ID}} site | xargs";
+    eventually_prints(cluster, "h1", history, "2 1");
+    let output = cluster.rconctl("h1").line("stack rollback --detach site").unwrap();
+    assert!(output.contains("Stack site returns to release 1"), "{output}");
+    assert_eq!(run(cluster, "h1", history).unwrap(), "3 2 1");
+}
+
 fn assert_stack_rolls_back(cluster: &Cluster) {
     let versions = "rconctl service exec site_web.1 sh -c 'echo $VERSION $(cat /run/secrets/token)'";
     eventually_prints(cluster, "h1", versions, "2 2");
-    cluster.rconctl("h1").line("stack rollback --detach site").unwrap();
+    roll_back_stack(cluster);
     eventually_prints(cluster, "h1", versions, "1 1");
     eventually_prints(cluster, "h1", "rconctl stack services --format {{.Name}} site", "site_web");
     eventually_prints(cluster, "h2", "curl -fsS --noproxy '*' -m 3 -H Host:site.test http://10.99.0.11/app/", "page of the image");

@@ -80,12 +80,21 @@ fn assert_updates_and_schedules_continue(cluster: &Cluster) {
 fn assert_stack_is_unchanged(cluster: &Cluster, data: &Path) {
     let versions = || cluster.rconctl("h1").line("service inspect --format {{.Version.Index}} shop_store shop_app").unwrap();
     let before = versions();
+    eventually_prints(cluster, "h1", "rconctl stack history --format {{.ID}} shop", "1");
     let file = quoted(&data.join("stack.yaml"));
     // The stack's network is plain until this deploy.
     cluster.watch_overlays("h1");
-    run(cluster, "h1", &format!("TOKEN=token rconctl stack deploy --compose-file {file} --resolve-image never shop")).unwrap();
+    run(cluster, "h1", &format!("TOKEN=token rconctl stack deploy --compose-file {file} --resolve-image never --detach shop")).unwrap();
     assert_eq!(versions(), before, "deploying the same file updated a service");
     assert_eq!(cluster.rconctl("h1").line("network inspect --format {{.Encrypted}} shop_default").unwrap(), "true");
+
+    // The stack as it was stored is the target of the first rollback.
+    let (h1, label) =
+        (cluster.rconctl("h1"), "rconctl service inspect --format '{{json .Spec.Labels}}' shop_app | grep -c upgraded || true");
+    h1.line("service update --detach --label-add upgraded=yes shop_app").unwrap();
+    assert_eq!(run(cluster, "h1", label).unwrap(), "1");
+    h1.line("stack rollback --detach --to 1 shop").unwrap();
+    assert_eq!(run(cluster, "h1", label).unwrap(), "0");
 }
 
 /// Pushes an image with the client's login; the service `private` pulls it with the cluster's.
