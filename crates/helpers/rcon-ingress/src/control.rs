@@ -210,10 +210,10 @@ pub struct RouteStatus {
     pub duration_seconds: f64,
     /// Connections to backends that could not be opened, or broke before a response. Most are hidden by a retry.
     pub backend_errors: u64,
-    /// Set while none of its backends serves, or some refuse connections.
+    /// Set while none of its backends serves, some refuse connections, or most responses are server errors.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<Fault>,
-    /// Whether one of its backends is known to accept connections. Absent while it has none.
+    /// Whether one of its backends is known to accept connections, and new ones have had their first check. Absent while it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connected: Option<bool>,
 }
@@ -228,6 +228,8 @@ pub enum Fault {
     PartlyRefused,
     /// It accepts connections, but has never responded in the route's protocol.
     InvalidResponse,
+    /// Of a route: most of the recent responses of its backends have a status 5xx.
+    ServerErrors,
     /// Connections fail in another way.
     #[serde(other)]
     Unreachable,

@@ -68,8 +68,20 @@ pub const AVOID_REFUSED: Duration = Duration::from_millis(500);
 pub const AVOID_SILENT: Duration = Duration::from_secs(10);
 /// The pause between rounds of probes.
 pub const PROBE: Duration = Duration::from_secs(1);
-/// Concurrent probes.
+/// Concurrent probes, and also concurrent checks.
 pub const PROBES: usize = 64;
+/// The responses of one backend by which a route is judged, and the most requests of one check.
+pub const RECENT_RESPONSES: u32 = 16;
+/// The fewest responses that show that a route fails.
+pub const FAILING_RESPONSES: u32 = 3;
+/// For each request of a check, up to the head of its response.
+pub const CHECK: Duration = Duration::from_secs(2);
+/// The time between new tables and the check of their new backends, in which other nodes follow the same change.
+pub const CHECK_DELAY: Duration = Duration::from_millis(50);
+/// The least pause between checks of a backend.
+pub const CHECK_PAUSE: Duration = Duration::from_secs(2);
+/// After so many checks, a backend that has never given a valid response is left alone.
+pub const UNANSWERED_CHECKS: u32 = 3;
 /// Connections that must break before a backend's first response to count as a fault: those of three requests with their resends.
 pub const BREAKS: u32 = 3 * (RESENDS + 1);
 /// How long an invalid response counts as a fault. Probes send no request, so they cannot end it.

@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use rcon_types::{Failure, FailureKind, MutexExt};
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::sleep};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
@@ -28,6 +28,8 @@ use crate::{
 
 pub(crate) struct Proxy {
     pub(crate) table: ArcSwap<Table>,
+    /// Notified when the table has been replaced.
+    pub(crate) new_table: Notify,
     pub(crate) keys: Arc<KeyStore>,
     pub(crate) tls: TlsAcceptor,
     pub(crate) admission: Admission,
@@ -53,6 +55,7 @@ impl Proxy {
         let tls = Arc::clone(&keys).server_config().map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
         Ok(Self {
             table: ArcSwap::default(),
+            new_table: Notify::new(),
             keys,
             tls: TlsAcceptor::from(Arc::new(tls)),
             admission: Admission::new(capacity),
@@ -82,6 +85,7 @@ impl Proxy {
         applied.missing.extend(table.source.users.iter().filter(|(_, file)| file.is_none()).map(|(id, _)| id.clone()));
         // In this order, a request that meets a retired pool finds the new table.
         self.table.store(Arc::new(table));
+        self.new_table.notify_one();
         let now = Instant::now();
         for pool in unused {
             pool.retire();

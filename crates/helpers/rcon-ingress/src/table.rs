@@ -1,12 +1,19 @@
 //! The tables in the form in which requests use them. A change makes a new one, which keeps the pools and counters that still apply.
 
-use std::{cmp::Reverse, collections::HashMap, net::IpAddr, sync::Arc, time::Instant};
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::Instant,
+};
 
 use hyper::{StatusCode, http::request::Parts};
+use rcon_types::MutexExt;
 
 use crate::{
-    backend::{Backends, Pool},
-    control::{self, Backend, RouteStatus, Tables},
+    backend::{Backends, Pool, Responses},
+    control::{self, Backend, Fault, RouteStatus, Tables},
     metrics::RouteMetrics,
     options::Users,
     rules::{
@@ -24,6 +31,8 @@ use crate::{
 pub(crate) struct Route {
     pub(crate) spec: control::Route,
     pub(crate) backends: Backends,
+    /// A backend changes with its tasks, so new tasks begin with none. Draining backends, which may lead to old tasks, are left out.
+    pub(crate) responses: HashMap<Backend, Arc<Mutex<Responses>>>,
     pub(crate) metrics: Arc<RouteMetrics>,
     /// The name of a sticky route's cookie.
     pub(crate) cookie: Option<String>,
@@ -36,6 +45,22 @@ impl Route {
 
     pub(crate) fn is_protected(&self) -> bool {
         self.spec.options.allow.is_some() || self.spec.options.auth.is_some()
+    }
+
+    /// Whether the proxy sends requests of its own to the backends.
+    pub(crate) fn is_checked(&self) -> bool {
+        !self.spec.h2c && !self.spec.options.passthrough && self.spec.options.redirect_to.is_none()
+    }
+
+    /// [`RouteStatus::fault`] and [`RouteStatus::connected`].
+    fn condition(&self) -> (Option<Fault>, Option<bool>) {
+        let responses: Vec<Responses> = self.responses.values().map(|responses| *responses.locked()).collect();
+        let fault = self.backends.fault(Instant::now());
+        if matches!(fault, None | Some(Fault::PartlyRefused)) && Responses::are_failing(responses.iter().copied()) {
+            return (Some(Fault::ServerErrors), Some(true));
+        }
+        let awaits_check = self.is_checked() && responses.into_iter().any(Responses::is_awaited);
+        (fault, self.backends.connected().map(|is_connected| is_connected && !awaits_check))
     }
 }
 
@@ -65,8 +90,11 @@ impl Table {
             };
             let backends = Backends::new(spec.backends.iter().filter(|backend| backend.weight > 0).map(pool).collect());
             let metrics = self.same_route(spec).map(|route| Arc::clone(&route.metrics)).unwrap_or_default();
+            let known = self.same_route(spec).filter(|old| old.spec.h2c == spec.h2c && old.spec.options == spec.options);
+            let kept = |backend: &Backend| (*backend, known.and_then(|old| old.responses.get(backend)).cloned().unwrap_or_default());
+            let responses = spec.backends.iter().filter(|backend| backend.weight > 0 && !backend.draining).map(kept).collect();
             let cookie = spec.options.sticky.then(|| cookie_name(&spec.service));
-            hosts.entry(spec.host.clone()).or_default().push(Arc::new(Route { spec: spec.clone(), backends, metrics, cookie }));
+            hosts.entry(spec.host.clone()).or_default().push(Arc::new(Route { spec: spec.clone(), backends, responses, metrics, cookie }));
         }
         for routes in hosts.values_mut() {
             routes.sort_by_key(|route| Reverse(route.spec.path.len()));
@@ -135,6 +163,13 @@ impl Table {
         self.hosts.get(&spec.host)?.iter().find(|route| route.spec.path == spec.path && route.spec.service == spec.service)
     }
 
+    /// The same, or the route of another service that has taken it over and admits the same requests.
+    pub(crate) fn successor(&self, spec: &control::Route) -> Option<&Arc<Route>> {
+        let route = self.hosts.get(&spec.host)?.iter().find(|route| route.spec.path == spec.path)?;
+        (route.spec.service == spec.service || (route.spec.options == spec.options && route.spec.redirect == spec.redirect))
+            .then_some(route)
+    }
+
     /// The response to an HTTP-01 challenge, if the request is one that the cluster answers.
     pub(crate) fn challenge(&self, host: &str, path: &str) -> Option<String> {
         let token = challenge_token(path)?;
@@ -165,7 +200,7 @@ impl Table {
     pub(crate) fn statuses(&self) -> Vec<RouteStatus> {
         let status = |route: &Arc<Route>| {
             let (host, path, service) = (route.spec.host.clone(), route.spec.path.clone(), route.spec.service.clone());
-            let (fault, connected) = (route.backends.fault(Instant::now()), route.backends.connected());
+            let (fault, connected) = route.condition();
             RouteStatus { host, path, service, fault, connected, ..route.metrics.status() }
         };
         self.source.routes.iter().filter_map(|spec| self.same_route(spec)).map(status).collect()

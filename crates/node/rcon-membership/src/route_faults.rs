@@ -12,11 +12,14 @@ use rcon_proto::{
     routes::{MAX_CONNECTED_ROUTES, MAX_ROUTE_FAULTS, fingerprint},
     v1,
 };
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use crate::limits;
 
-/// The pause between polls while a route has a fault or awaits a connection.
+/// The pause between polls while a route has a fault or awaits a connection, and after new tables.
 const FAST_POLL: Duration = Duration::from_millis(250);
 /// How long a route stays connected while its new backends await their probe, so that an update costs no write to the cluster.
 const PROBE_GRACE: Duration = Duration::from_secs(2);
@@ -41,7 +44,10 @@ pub(super) async fn report(ingress: &Ingress, description: &watch::Sender<v1::No
             let (old_faults, old_routes) = (replace(&mut known.route_faults, faults), replace(&mut known.connected_routes, fingerprints));
             old_faults != known.route_faults || old_routes != known.connected_routes
         });
-        sleep(if is_unsettled { FAST_POLL } else { limits::ROUTE_FAULT_POLL }).await;
+        // The verdict of an update waits for the check of its new backends.
+        if is_unsettled || timeout(limits::ROUTE_FAULT_POLL, ingress.until_new_tables()).await.is_ok() {
+            sleep(FAST_POLL).await;
+        }
     }
 }
 
@@ -64,6 +70,7 @@ fn fault(route: RouteStatus) -> Option<v1::RouteFault> {
         Fault::Refused => v1::RouteFaultKind::Refused,
         Fault::PartlyRefused => v1::RouteFaultKind::PartlyRefused,
         Fault::InvalidResponse => v1::RouteFaultKind::InvalidResponse,
+        Fault::ServerErrors => v1::RouteFaultKind::ServerErrors,
         Fault::Unreachable => v1::RouteFaultKind::Unreachable,
     };
     Some(v1::RouteFault { host: route.host, path: route.path, kind: kind.into() })

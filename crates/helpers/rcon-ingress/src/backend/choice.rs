@@ -38,6 +38,10 @@ impl Backends {
         Self { pools, sums, turn: AtomicU64::new(0) }
     }
 
+    pub(super) fn pools(&self) -> &[Arc<Pool>] {
+        &self.pools
+    }
+
     /// The backend of `task`, unless that is 0 or gone, or has been failing for more than a moment.
     pub(crate) fn of_task(&self, task: u64, now: Instant) -> Option<&Arc<Pool>> {
         if task == 0 {

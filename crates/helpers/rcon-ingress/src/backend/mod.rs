@@ -1,11 +1,13 @@
 //! The side of the proxy that faces tasks: it chooses a backend for each request, and tries again where that is safe.
 
+mod check;
 mod choice;
 mod dial;
 mod health;
 mod http2;
 mod pool;
 mod probe;
+mod responses;
 mod tls;
 
 use std::{io, sync::Arc, time::Instant};
@@ -13,14 +15,17 @@ use std::{io, sync::Arc, time::Instant};
 use arc_swap::ArcSwap;
 use hyper::{Request, Response, StatusCode, body::Body};
 use rcon_identity::rustls::pki_types::ServerName;
+use rcon_types::MutexExt;
 use tokio::{net::TcpStream, time::sleep};
 
 use self::pool::{Cause, Need, Reuse};
 pub(crate) use self::{
+    check::check_backends,
     choice::Backends,
     dial::detect_dead_peer,
     pool::{Lease, Pool},
     probe::probe_backends,
+    responses::Responses,
 };
 use crate::{
     body::{Content, RequestBody},
@@ -87,7 +92,12 @@ pub(crate) async fn send(
         let copy = is_repeatable.then(|| copy_of(&request));
         let (unsent, cause) = match lease.send(request, &interim).await {
             Ok(response) if response.status() == StatusCode::SWITCHING_PROTOCOLS && hop != Hop::Upgrade => return Err(SendError::Broken),
-            Ok(response) => return Ok((response, lease)),
+            Ok(response) => {
+                if let Some(responses) = route.responses.get(lease.backend()) {
+                    responses.locked().record(response.status());
+                }
+                return Ok((response, lease));
+            }
             Err(failed) => *failed,
         };
         if let Cause::Client(refusal) = cause {
@@ -146,7 +156,7 @@ async fn acquire(table: &ArcSwap<Table>, route: &mut Arc<Route>, need: &Need, ta
 fn follow(table: &ArcSwap<Table>, route: &mut Arc<Route>) -> bool {
     let protocol = |route: &Route| (route.spec.h2c, route.spec.options.https, route.spec.options.passthrough);
     let newer =
-        table.load().same_route(&route.spec).filter(|newer| !Arc::ptr_eq(newer, route) && protocol(newer) == protocol(route)).cloned();
+        table.load().successor(&route.spec).filter(|newer| !Arc::ptr_eq(newer, route) && protocol(newer) == protocol(route)).cloned();
     newer.map(|newer| *route = newer).is_some()
 }
 

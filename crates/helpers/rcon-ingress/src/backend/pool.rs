@@ -214,6 +214,10 @@ fn has_room(shared: &Arc<Http2>, need: &Need) -> bool {
 }
 
 impl Lease {
+    pub(super) fn backend(&self) -> &Backend {
+        &self.pool.backend
+    }
+
     pub(crate) fn address(&self) -> SocketAddr {
         self.pool.backend.address
     }

@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn a_new_route_is_probed_until_one_backend_accepts_and_a_failed_backend_until_it_recovers() {
         let backend = |port: u16| Backend { address: ([127, 0, 0, 1], port).into(), weight: 1, generation: 0, draining: false, task: 0 };
-        let routes = vec![Route { backends: [1, 2, 3].map(backend).to_vec(), ..Route::default() }];
+        let routes = vec![Route { h2c: true, backends: [1, 2, 3].map(backend).to_vec(), ..Route::default() }];
         let (table, _) = Table::default().followed_by(Tables { routes, ..Tables::default() });
         let ports = || due(&table).iter().map(|pool| pool.backend.address.port()).collect::<Vec<_>>();
         let fault = || table.routes().next().unwrap().backends.fault(Instant::now() + limits::CONNECT_RETRY);

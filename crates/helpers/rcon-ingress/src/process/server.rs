@@ -23,7 +23,7 @@ use tracing::{debug, warn};
 use super::{Started, listeners::Listeners};
 use crate::{
     access_log::AccessLog,
-    backend::probe_backends,
+    backend::{check_backends, probe_backends},
     control::{Applied, Client, Port, Reply, Request, Status, Tables},
     limits,
     proxy::Proxy,
@@ -78,6 +78,7 @@ impl Server {
             () = serve => {}
             () = server.sweep_pools() => {}
             () = probe_backends(&server.proxy.table, server.proxy.scaled(limits::PROBE)) => {}
+            () = check_backends(&server.proxy) => {}
             () = server.write_access_log() => {}
         }
         if let Some(log) = &server.proxy.access_log {

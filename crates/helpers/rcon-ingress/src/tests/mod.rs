@@ -1,5 +1,6 @@
 //! The proxy on the loopback, driven through its control socket, between real clients and real servers.
 
+mod checks;
 mod lifecycle;
 mod load_balancer;
 mod options;

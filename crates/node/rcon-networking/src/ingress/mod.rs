@@ -35,6 +35,8 @@ pub struct Ingress {
     is_host_stopping: watch::Sender<bool>,
     /// Notified when the loop has tried to tell the proxy that the host stops.
     stop_announced: Notify,
+    /// Notified when the proxy has been given tables.
+    new_tables: Notify,
 }
 
 impl Ingress {
@@ -49,6 +51,7 @@ impl Ingress {
             applied: watch::Sender::new(Revision(0)),
             is_host_stopping: watch::Sender::new(false),
             stop_announced: Notify::new(),
+            new_tables: Notify::new(),
         }
     }
 
@@ -69,6 +72,11 @@ impl Ingress {
     pub async fn until_wanted(&self) {
         // The sender is in `self`.
         drop(self.wanted.subscribe().wait_for(|wanted| matches!(wanted, Some(Some(_)))).await);
+    }
+
+    /// Waits until the proxy has been given tables since the last such wait. It is for one caller.
+    pub async fn until_new_tables(&self) {
+        self.new_tables.notified().await;
     }
 
     /// The latest revision that both the kernel and the proxy follow.

@@ -105,6 +105,7 @@ impl Ingress {
             None => self.stop().await,
         };
         follower.told = outcome.is_ok().then_some(wanted);
+        self.new_tables.notify_one();
         let (followed, problem) = match outcome {
             Ok(configured) => (Some(configured.draining), configured.problem),
             // One that does not run has no connections, and holds nothing back.
