@@ -104,6 +104,20 @@ impl v1::MeshRoute {
     }
 }
 
+impl v1::Service {
+    /// Whether it neither has a route nor lends one to another service.
+    #[must_use]
+    pub fn serves_no_route(&self) -> bool {
+        self.mesh_routes.iter().all(|wire| wire.route.is_none())
+    }
+
+    /// Whether it has retired, and only waits for its tasks to stop. It then has no name in the cluster, and is not listed.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        self.is_retiring && self.serves_no_route()
+    }
+}
+
 impl v1::ServiceSpec {
     /// The routes whose requests go to its tasks.
     #[must_use]

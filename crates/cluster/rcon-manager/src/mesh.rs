@@ -70,6 +70,7 @@ fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service
 /// What all nodes know of a service.
 pub fn without_nodes(state: &State, service: &v1::Service) -> v1::MeshService {
     let network = default_network(state, service);
+    let gets_requests = |route: &v1::Route| service.handovers.iter().all(|taken| (taken.host.as_str(), taken.path.as_str()) != route.key());
     v1::MeshService {
         service_id: service.id.clone(),
         ports: service.ports.iter().filter(|port| port.mode() == v1::PublishMode::Ingress).cloned().collect(),
@@ -78,7 +79,7 @@ pub fn without_nodes(state: &State, service: &v1::Service) -> v1::MeshService {
         ipv6: network.and_then(|network| network.spec.as_ref()).is_some_and(|spec| spec.ipv6),
         backends: Vec::new(),
         entries: Vec::new(),
-        routes: service.mesh_routes.clone(),
+        routes: service.mesh_routes.iter().filter(|wire| wire.route.as_ref().is_some_and(gets_requests)).cloned().collect(),
         name: service.spec.as_ref().filter(|_| !service.mesh_routes.is_empty()).map(|spec| spec.name.clone()).unwrap_or_default(),
     }
 }
@@ -132,6 +133,9 @@ fn default_network<'a>(state: &'a State, service: &v1::Service) -> Option<&'a v1
     let mut networks = template.network_ids.iter().filter_map(|id| state.network(NetworkId::from_slice(id).ok()?));
     networks.find(|network| network.spec.as_ref().is_some_and(|spec| !spec.internal))
 }
+
+#[cfg(test)]
+mod handover_tests;
 
 #[cfg(test)]
 mod tests {

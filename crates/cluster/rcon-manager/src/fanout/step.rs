@@ -178,7 +178,9 @@ impl Analysis<'_> {
 
     fn service(&mut self, id: ServiceId) {
         let services = self.states.map(|state| state.service(id));
-        if matches!(services, [Some(old), Some(new)] if old.spec_version == new.spec_version && old.addresses == new.addresses) {
+        if let [Some(old), Some(new)] = services
+            && (old.spec_version, old.is_retiring, &old.addresses) == (new.spec_version, new.is_retiring, &new.addresses)
+        {
             return;
         }
         if let [Some(old), Some(new)] = services

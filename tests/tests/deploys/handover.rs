@@ -1,0 +1,104 @@
+//! A route passes between services without a failed request, and new tasks that answer with server errors fail their release.
+
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
+    thread,
+};
+
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+
+/// The most requests during one deploy.
+const REQUESTS: usize = 2000;
+
+/// A service on a host that listens after a second, and answers with a status and its name.
+fn service(name: &str, host: &str, status: u16, route: &str) -> String {
+    let page = format!(r#"printf '%s\n' '#!/bin/sh' 'printf "Status: {status} X\r\n\r\n{name}"' >/site/cgi-bin/index.cgi"#);
+    format!(
+        "  {name}:
+    image: {IMAGE}
+    stop_grace_period: 0s
+    command:
+      - sh
+      - -c
+      - |
+        mkdir -p /site/cgi-bin
+        {page}
+        chmod +x /site/cgi-bin/index.cgi
+        sleep 1
+        exec httpd -f -p 80 -h /site
+    deploy:
+      labels: {{rcon.routes: 'host=a.test,port=80,tls=none{route}'}}
+      placement: {{constraints: [node.hostname=={host}]}}
+      update_config: {{monitor: 100ms}}
+"
+    )
+}
+
+/// The body and the status of a response through h1, such as `web 200`.
+fn ask(cluster: &Cluster) -> String {
+    let curl = ["curl", "-s", "--noproxy", "*", "-m", "9", "-w", " %{http_code}", "-HHost:a.test", "127.0.0.1"];
+    cluster.lab.run("h1", &curl).unwrap().stdout
+}
+
+/// Deploys `shop` with this one service. Returns the error, if any, and the different responses meanwhile in their order.
+fn deploy(cluster: &Cluster, service: &str) -> (Option<String>, Vec<String>) {
+    let file = cluster.lab.directory().join("compose.yaml");
+    fs::write(&file, format!("services:\n{service}")).unwrap();
+    let (line, is_done) = (format!("stack deploy --prune -c {} shop", file.display()), AtomicBool::new(false));
+    thread::scope(|scope| {
+        let client = scope.spawn(|| (0..REQUESTS).take_while(|_| !is_done.load(SeqCst)).map(|_| ask(cluster)).collect::<Vec<_>>());
+        let error = cluster.rconctl("h1").line(&line).err().map(|error| format!("{error:#}"));
+        is_done.store(true, SeqCst);
+        let mut responses = client.join().unwrap();
+        responses.push(ask(cluster));
+        responses.dedup();
+        (error, responses)
+    })
+}
+
+#[test]
+fn renaming_a_service_fails_no_request_and_neither_does_a_successor_that_never_serves() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
+    assert_eq!(deploy(&cluster, &service("web", "h2", 200, "")).0, None);
+
+    let (error, responses) = deploy(&cluster, &service("site", "h1", 200, ""));
+    assert_eq!((error, responses.join(", ")), (None, "web 200, site 200".to_owned()));
+    assert_eq!(cluster.rconctl("h1").line("service ls --format {{.Name}}").unwrap().trim(), "shop_site");
+
+    let task = cluster.rconctl("h1").wait_for_tasks("shop_site", 1).remove(0).id;
+    let (error, responses) = deploy(&cluster, &service("broken", "h2", 200, "").replace("sleep 1", "exit 1"));
+    assert!(error.is_some_and(|error| error.contains("release 3 of stack shop has failed")));
+    assert_eq!(responses, ["site 200"]);
+    assert_eq!(cluster.rconctl("h1").wait_for_tasks("shop_site", 1)[0].id, task);
+
+    let (error, responses) = deploy(&cluster, &service("closed", "h1", 200, ",allow=192.0.2.0/24"));
+    assert_eq!(error, None);
+    assert!(responses.len() <= 2 && responses.last().unwrap().ends_with("403"), "{responses:?}");
+}
+
+#[test]
+fn new_tasks_that_answer_with_server_errors_are_rolled_back_without_any_client() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    assert_eq!(deploy(&cluster, &service("web", "h1", 200, "")).0, None);
+    let file = cluster.lab.directory().join("compose.yaml");
+    for name in ["web", "site"] {
+        fs::write(&file, format!("services:\n{}", service(name, "h1", 500, ""))).unwrap();
+        let error = cluster.rconctl("h1").fail(&["stack", "deploy", "--prune", "-c", file.to_str().unwrap(), "shop"]).unwrap();
+        assert!(error.contains("5xx"), "{error}");
+        assert_eq!(ask(&cluster), "web 200");
+        eventually("the route has no problem", || {
+            let routes = cluster.rconctl("h1").finish(&["route", "ls"])?;
+            anyhow::ensure!(!routes.stdout.contains("5xx") && !routes.stderr.contains("5xx"), "{}", routes.stdout);
+            Ok(())
+        });
+    }
+}
