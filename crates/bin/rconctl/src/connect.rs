@@ -14,8 +14,8 @@ use rcon_rpc::{
         builds_client::BuildsClient, containers_client::ContainersClient, control_client::ControlClient,
         disk_usage_client::DiskUsageClient, doctor_client::DoctorClient, files_client::FilesClient,
         host_networks_client::HostNetworksClient, images_client::ImagesClient, networks_client::NetworksClient,
-        secrets_client::SecretsClient, services_client::ServicesClient, swarm_client::SwarmClient, system_client::SystemClient,
-        volumes_client::VolumesClient,
+        secrets_client::SecretsClient, services_client::ServicesClient, stacks_client::StacksClient, swarm_client::SwarmClient,
+        system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
 use rcon_types::NodeId;
@@ -80,6 +80,10 @@ impl Agent {
     /// Services and tasks, where the agent's host is a manager.
     pub fn services(&self) -> ServicesClient<Channel> {
         ServicesClient::new(self.channel.clone())
+    }
+    /// Stacks and their releases, where the agent's host is a manager.
+    pub fn stacks(&self) -> StacksClient<Channel> {
+        StacksClient::new(self.channel.clone())
     }
     /// Secrets and configs, where the agent's host is a manager.
     pub fn secrets(&self) -> SecretsClient<Channel> {

@@ -16,6 +16,7 @@ use rcon_rpc::{
     LocalSocket, Named,
     v1::{
         alerts_server::AlertsServer, certificates_server::CertificatesServer, control_server::ControlServer, secrets_server::SecretsServer,
+        stacks_server::StacksServer,
     },
 };
 use rcon_types::Failure;
@@ -118,6 +119,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         .routes()
         .add_service(Named::<ControlServer<()>, _>::new(services.clone()))
         .add_service(Named::<AlertsServer<()>, _>::new(services.clone()))
+        .add_service(Named::<StacksServer<()>, _>::new(services.clone()))
         .add_service(Named::<SecretsServer<()>, _>::new(services.clone()))
         .add_service(Named::<CertificatesServer<()>, _>::new(services.clone()))
         .add_service(services);

@@ -1,5 +1,5 @@
-//! The gRPC services of managers on the local socket: `Control`, `Services`, `Secrets`, `Certificates` and `Alerts`. Calls are passed on by
-//! path, without decoding them, to the manager in this process.
+//! The gRPC services of managers on the local socket: `Control`, `Services`, `Stacks`, `Secrets`, `Certificates` and `Alerts`. Calls are
+//! passed on by path, without decoding them, to the manager in this process.
 
 use std::{
     convert::Infallible,

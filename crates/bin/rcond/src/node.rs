@@ -190,6 +190,7 @@ impl Node {
         let mut stopped = consensus.stopped();
         let mut manager = Manager::new(consensus, running.identity.clone(), &running.gates.manager);
         manager.set_build(rcon_version::VERSION);
+        manager.set_daemon_socket(self.config.run_dir.join("rcond.sock"));
         manager.observe(self.cluster_events.clone());
         let nodes = self.for_members.containers.clone();
         manager.back_up_to(Box::new(move |node, name, file| nodes.clone().store_backup(node, name, file)));

@@ -1,6 +1,6 @@
 //! The manager: control service, node sessions, certificate authority and the leader's loops, over the replicated state.
 //!
-//! Requests flow in from people (`Control`, `Services`), nodes (`NodeSession`, `CertificateAuthority`) and other managers (`SessionReports`); each is
+//! Requests flow in from people (`Control`, `Services`, `Stacks`), nodes (`NodeSession`, `CertificateAuthority`) and other managers (`SessionReports`); each is
 //! authorised against the certificate **and** the state ([`authorise`]), validated in pure code, and becomes a transaction that
 //! `rcon-raft` replicates. Applied changes flow out on the sessions of the nodes that they concern. A manager never touches the kernel of its
 //! host: that is the agent's, which it meets only through `proto/`.
@@ -20,6 +20,7 @@ mod encryption;
 mod fanout;
 #[cfg(test)]
 mod fixture;
+mod images;
 mod ingress;
 pub mod initial;
 mod leader;
@@ -31,6 +32,7 @@ pub mod network_spec;
 mod observe;
 mod overlaps;
 mod peer_client;
+mod problems;
 mod random;
 mod reachability;
 mod reached_addresses;
@@ -45,10 +47,12 @@ mod services;
 mod session_service;
 mod sessions;
 mod shared;
+mod stacks;
 mod task_reports;
 mod throttle;
 mod tokens;
 mod transaction;
+mod verdicts;
 mod version;
 
 pub use backups::{StoreBackup, manual_backup};

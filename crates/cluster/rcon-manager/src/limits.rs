@@ -161,8 +161,29 @@ pub const PLANNER_SLEEP: Duration = Duration::from_secs(10);
 pub const MAX_TASK_HISTORY: u32 = 1_000;
 /// The most secrets and configs of a service.
 pub const SERVICE_SECRETS: usize = 256;
-/// The most specifications in one validation, and the most planned objects of each kind.
+/// The most services that one call waits for.
 pub const VALIDATED_OBJECTS: usize = 1_000;
+
+/// The most services, networks, secrets with configs, and logins of a deploy.
+pub const STACK_OBJECTS: usize = 1_000;
+/// The most bytes of the names of a deploy's variables.
+pub const VARIABLE_BYTES: usize = 256 << 10;
+/// The most stacks in one removal.
+pub const REMOVED_STACKS: usize = 256;
+/// How often a removal checks whether the tasks have stopped.
+pub const REMOVAL_POLL: Duration = Duration::from_millis(20);
+/// Updates of a deploy that wait for a slow client.
+pub const DEPLOY_QUEUE: usize = 4;
+/// How often a deploy tells its client that it goes on.
+pub const DEPLOY_HEARTBEAT: Duration = Duration::from_secs(4);
+/// The most services that are refused for conflicts with others. Each costs another check of the whole release.
+pub const CHECK_ROUNDS: usize = 16;
+/// How often a release is planned again because another change came in between.
+pub const RELEASE_RETRIES: usize = 20;
+/// A release is planned again if its preparation took longer than this.
+pub const STALE_PLAN: Duration = Duration::from_millis(250);
+/// The longest that a release waits for the run of a scheduled job.
+pub const SCHEDULED_RUN_WAIT: Duration = Duration::from_secs(3600);
 
 /// The most orders and other jobs for certificates that the leader runs at one time.
 pub const CERTIFICATE_JOBS: usize = 32;

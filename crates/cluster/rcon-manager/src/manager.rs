@@ -1,6 +1,9 @@
 //! A manager of the cluster, from its start to its end.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
 
 use rcon_identity::Identity;
 use rcon_proto::v1;
@@ -10,7 +13,7 @@ use rcon_rpc::{
     v1::{
         alerts_server::AlertsServer, certificate_authority_server::CertificateAuthorityServer, certificates_server::CertificatesServer,
         control_server::ControlServer, node_session_server::NodeSessionServer, secrets_server::SecretsServer,
-        services_server::ServicesServer, session_reports_server::SessionReportsServer,
+        services_server::ServicesServer, session_reports_server::SessionReportsServer, stacks_server::StacksServer,
     },
 };
 use rcon_state::State;
@@ -30,6 +33,7 @@ use crate::{
     services::ServicesApi,
     session_service::SessionService,
     shared::{ManagerGate, Shared},
+    stacks::StacksApi,
     task_reports::propose_loop,
 };
 
@@ -45,11 +49,12 @@ impl ManagerGate {
             .add_service(raft.service())
     }
 
-    /// What managers serve on the unix socket: `Control`, `Services`, `Alerts`, `Secrets` and `Certificates`.
+    /// What managers serve on the unix socket: `Control`, `Services`, `Stacks`, `Alerts`, `Secrets` and `Certificates`.
     #[must_use]
     pub fn local_routes(&self) -> Routes {
         Routes::new(ControlServer::new(ControlService::new(self.clone())))
             .add_service(ServicesServer::new(ServicesApi { gate: self.clone() }))
+            .add_service(StacksServer::new(StacksApi { gate: self.clone() }))
             .add_service(AlertsServer::new(AlertsApi { gate: self.clone() }))
             .add_service(SecretsServer::new(SecretsApi { gate: self.clone() }))
             .add_service(CertificatesServer::new(CertificatesApi { gate: self.clone() }))
@@ -82,6 +87,11 @@ impl Manager {
     /// Names this build. From then on, sessions move between managers of the same build without a comparison of whole assignments.
     pub fn set_build(&self, version: &'static str) {
         self.shared.build.get_or_init(|| version);
+    }
+
+    /// Names the local socket of this node's daemon, which looks images up and checks tunnels for the manager.
+    pub fn set_daemon_socket(&self, path: PathBuf) {
+        self.shared.daemon_socket.get_or_init(|| path);
     }
 
     /// Sends the events of services, secrets, configs, nodes and networks from now on, and counts for [`Manager::metrics`]. Call it once.

@@ -1,6 +1,9 @@
 //! What all services of one manager share, and the gate before them.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex, OnceLock},
+};
 
 use arc_swap::ArcSwapOption;
 use rcon_identity::{Identity, PeerIdentity};
@@ -41,6 +44,8 @@ pub struct Shared {
     pub whole_sets: Throttle,
     /// The version of this program, with its commit.
     pub build: OnceLock<&'static str>,
+    /// The local socket of this manager's `rcond`.
+    pub(crate) daemon_socket: OnceLock<PathBuf>,
     /// The sessions it has refused.
     pub admission: Admission,
     /// What their nodes report of tasks.
@@ -71,6 +76,7 @@ impl Shared {
             sessions: Sessions::default(),
             whole_sets: Throttle::default(),
             build: OnceLock::new(),
+            daemon_socket: OnceLock::new(),
             admission: Admission::default(),
             task_reports: TaskReports::default(),
             liveness: Mutex::new(None),
@@ -79,6 +85,15 @@ impl Shared {
             join_failures: Mutex::new(FailureLimiter::default()),
             dns_records: Records::default(),
         }
+    }
+
+    /// A new connection to the local API of this manager's `rcond`.
+    ///
+    /// # Errors
+    /// Unavailable, where the manager runs without one.
+    pub fn daemon(&self) -> Result<rcon_rpc::Channel, Failure> {
+        let socket = self.daemon_socket.get().map(|socket| rcon_rpc::connect_unix(socket));
+        socket.ok_or_else(|| Failure::new(FailureKind::Unavailable, "this manager cannot reach its daemon yet").hint("try again"))
     }
 }
 

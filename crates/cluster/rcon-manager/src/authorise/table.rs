@@ -113,12 +113,8 @@ pub const UPDATE_SERVICE: Rule = rule("Services", "Update", ADMINISTRATORS);
 pub const ROLL_BACK_SERVICE: Rule = rule("Services", "Rollback", ADMINISTRATORS);
 /// Spreads a service's tasks evenly again.
 pub const REBALANCE_SERVICE: Rule = rule("Services", "Rebalance", ADMINISTRATORS);
-/// Saves a stack's services before a deploy.
-pub const BEGIN_STACK_DEPLOY: Rule = rule("Services", "BeginStackDeploy", ADMINISTRATORS);
-/// Restores them.
-pub const ROLL_BACK_STACK: Rule = rule("Services", "RollbackStack", ADMINISTRATORS);
-/// Lists the latest deploys of a stack.
-pub const GET_STACK_HISTORY: Rule = rule("Services", "GetStackHistory", ADMINISTRATORS);
+/// Streams the progress of changes, and their verdict.
+pub const AWAIT_VERDICT: Rule = rule("Services", "AwaitVerdict", ADMINISTRATORS);
 /// Removes a service and its tasks.
 pub const REMOVE_SERVICE: Rule = rule("Services", "Remove", ADMINISTRATORS);
 /// Shows one service.
@@ -147,8 +143,16 @@ pub const FORGET_VOLUME: Rule = rule("Services", "ForgetVolume", ADMINISTRATORS)
 pub const BEGIN_VOLUME_MOVE: Rule = rule("Services", "BeginVolumeMove", ADMINISTRATORS);
 /// Commits or cancels that move.
 pub const END_VOLUME_MOVE: Rule = rule("Services", "EndVolumeMove", ADMINISTRATORS);
-/// Checks specifications of services without storing them.
-pub const VALIDATE_SERVICES: Rule = rule("Services", "Validate", ADMINISTRATORS);
+/// Takes the ticket of a deploy.
+pub const BEGIN_DEPLOY: Rule = rule("Stacks", "Begin", ADMINISTRATORS);
+/// Checks and commits a release.
+pub const DEPLOY_STACK: Rule = rule("Stacks", "Deploy", ADMINISTRATORS);
+/// Returns a stack to an earlier release.
+pub const ROLL_BACK_STACK: Rule = rule("Stacks", "Rollback", ADMINISTRATORS);
+/// Removes stacks.
+pub const REMOVE_STACKS: Rule = rule("Stacks", "Remove", ADMINISTRATORS);
+/// Lists the releases of a stack.
+pub const STACK_HISTORY: Rule = rule("Stacks", "History", ADMINISTRATORS);
 /// Creates or changes a secret or config.
 pub const PUT_SECRET: Rule = rule("Secrets", "Put", ADMINISTRATORS);
 /// Shows a config, or a secret without its data.
@@ -248,9 +252,7 @@ pub const TABLE: &[Rule] = &[
     UPDATE_SERVICE,
     ROLL_BACK_SERVICE,
     REBALANCE_SERVICE,
-    BEGIN_STACK_DEPLOY,
-    ROLL_BACK_STACK,
-    GET_STACK_HISTORY,
+    AWAIT_VERDICT,
     REMOVE_SERVICE,
     INSPECT_SERVICE,
     AWAIT_POLICY,
@@ -265,7 +267,11 @@ pub const TABLE: &[Rule] = &[
     FORGET_VOLUME,
     BEGIN_VOLUME_MOVE,
     END_VOLUME_MOVE,
-    VALIDATE_SERVICES,
+    BEGIN_DEPLOY,
+    DEPLOY_STACK,
+    ROLL_BACK_STACK,
+    REMOVE_STACKS,
+    STACK_HISTORY,
     PUT_SECRET,
     INSPECT_SECRET,
     LIST_SECRETS,

@@ -36,9 +36,7 @@ const EXPECTED: &str = "
     Services.Update                 x x - - - - - - - -
     Services.Rollback               x x - - - - - - - -
     Services.Rebalance              x x - - - - - - - -
-    Services.BeginStackDeploy       x x - - - - - - - -
-    Services.RollbackStack          x x - - - - - - - -
-    Services.GetStackHistory        x x - - - - - - - -
+    Services.AwaitVerdict           x x - - - - - - - -
     Services.Remove                 x x - - - - - - - -
     Services.Inspect                x x - - - - - - - -
     Services.AwaitPolicy            x x - - - - - - - -
@@ -53,7 +51,11 @@ const EXPECTED: &str = "
     Services.ForgetVolume           x x - - - - - - - -
     Services.BeginVolumeMove        x x - - - - - - - -
     Services.EndVolumeMove          x x - - - - - - - -
-    Services.Validate               x x - - - - - - - -
+    Stacks.Begin                    x x - - - - - - - -
+    Stacks.Deploy                   x x - - - - - - - -
+    Stacks.Rollback                 x x - - - - - - - -
+    Stacks.Remove                   x x - - - - - - - -
+    Stacks.History                  x x - - - - - - - -
     Secrets.Put                     x x - - - - - - - -
     Secrets.Inspect                 x x - - - - - - - -
     Secrets.List                    x x - - - - - - - -
@@ -176,7 +178,7 @@ fn each_cell_of_the_table_is_as_it_must_be() {
 fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../proto/rcon/v1");
     let mut declared = BTreeSet::new();
-    for file in ["control", "services", "secrets", "certificates", "alerts", "session", "ca", "raft"] {
+    for file in ["control", "services", "stacks", "secrets", "certificates", "alerts", "session", "ca", "raft"] {
         let text = std::fs::read_to_string(directory.join(format!("{file}.proto"))).unwrap();
         let mut service = "";
         for line in text.lines().map(str::trim) {

@@ -1,16 +1,14 @@
 //! The gRPC service `Services`. Thin: each call is authorised by the table and handed on. All reads are linearizable.
 
-mod changes;
+pub(crate) mod changes;
 pub(crate) mod cluster_ports;
-mod enforcement;
+pub(crate) mod enforcement;
 mod policy_warnings;
 mod preview;
-mod rolled_back;
 pub(crate) mod routes;
-mod spec;
-mod stacks;
+pub(crate) mod rules;
+pub(crate) mod spec;
 pub(crate) mod tasks;
-mod validate;
 pub(crate) mod views;
 pub(crate) mod volumes;
 
@@ -47,19 +45,9 @@ impl ServicesHandler for ServicesApi {
         reply(changes::update(&at.shared, request.into_inner()).await)
     }
 
-    type ValidateStream = Batches<v1::ValidateServicesResponse>;
-
-    async fn validate(&self, request: Request<v1::ValidateServicesRequest>) -> Result<Response<Self::ValidateStream>, Status> {
-        let at = self.gate.admit(&table::VALIDATE_SERVICES, &request).await?;
-        // A deploy builds and copies images between its validation and its first transaction.
-        at.shared.replica.require_migrated().await.map_err(refused)?;
-        let state = at.shared.replica.read().await.map_err(refused)?;
-        batches::respond(validate::validate(&state, request.into_inner()))
-    }
-
-    async fn rollback(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
+    async fn rollback(&self, request: Request<v1::ServiceChangeRequest>) -> Result<Response<v1::ServiceView>, Status> {
         let at = self.gate.admit(&table::ROLL_BACK_SERVICE, &request).await?;
-        reply(changes::roll_back(&at.shared, &request.into_inner().service).await)
+        reply(changes::roll_back(&at.shared, request.into_inner()).await)
     }
 
     async fn rebalance(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
@@ -67,31 +55,16 @@ impl ServicesHandler for ServicesApi {
         reply(changes::rebalance(&at.shared, &request.into_inner().service).await)
     }
 
-    async fn begin_stack_deploy(&self, request: Request<v1::StackDeploy>) -> Result<Response<v1::BeginStackDeployResponse>, Status> {
-        let at = self.gate.admit(&table::BEGIN_STACK_DEPLOY, &request).await?;
-        reply(stacks::begin_deploy(&at.shared, &request.into_inner()).await)
-    }
-
-    async fn rollback_stack(&self, request: Request<v1::RollbackStackRequest>) -> Result<Response<v1::RollbackStackResponse>, Status> {
-        let at = self.gate.admit(&table::ROLL_BACK_STACK, &request).await?;
-        let request = request.into_inner();
-        let mut response = stacks::roll_back(&at.shared, &request).await.map_err(refused)?;
-        if !request.dry_run {
-            response.warnings.extend(rolled_back::dismiss_in_stack(&at.shared, &request.stack).await);
-        }
-        Ok(Response::new(response))
-    }
-
-    async fn get_stack_history(&self, request: Request<v1::GetStackHistoryRequest>) -> Result<Response<v1::StackHistory>, Status> {
-        let at = self.gate.admit(&table::GET_STACK_HISTORY, &request).await?;
-        let state = at.shared.replica.read().await.map_err(refused)?;
-        let entries = state.saved_stack(&request.get_ref().stack).map(|saved| saved.history.clone()).unwrap_or_default();
-        Ok(Response::new(v1::StackHistory { entries }))
-    }
-
-    async fn remove(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::RemoveServiceResponse>, Status> {
+    async fn remove(&self, request: Request<v1::ServiceChangeRequest>) -> Result<Response<v1::RemoveServiceResponse>, Status> {
         let at = self.gate.admit(&table::REMOVE_SERVICE, &request).await?;
-        reply(changes::remove(&at.shared, &request.into_inner().service).await)
+        reply(changes::remove(&at.shared, request.into_inner()).await)
+    }
+
+    type AwaitVerdictStream = crate::verdicts::Updates;
+
+    async fn await_verdict(&self, request: Request<v1::AwaitRequest>) -> Result<Response<Self::AwaitVerdictStream>, Status> {
+        let at = self.gate.admit(&table::AWAIT_VERDICT, &request).await?;
+        Ok(Response::new(crate::verdicts::stream(at.shared, request.into_inner())))
     }
 
     async fn inspect(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {

@@ -16,7 +16,7 @@ use rcon_rpc::{
     status_to_failure,
     tonic::Response,
     v1::{
-        control_client::ControlClient, diagnosis_client::DiagnosisClient, services_client::ServicesClient,
+        control_client::ControlClient, diagnosis_client::DiagnosisClient, stacks_client::StacksClient,
         throughput_client::ThroughputClient,
     },
 };
@@ -62,8 +62,8 @@ pub async fn encrypt(colleagues: &Colleagues, mut request: v1::EncryptNetworkReq
     if request.keep_plain || spec.encrypted {
         return confirm(manager, request).await;
     }
-    let dry_run = v1::ValidateServicesRequest { planned_encryptions: vec![spec.name.clone()], ..Default::default() };
-    collect(ServicesClient::new(manager.clone()).validate(dry_run)).await.map_err(status_to_failure)?;
+    // Fails while the managers are being upgraded, when they would refuse the change after the check.
+    collect(StacksClient::new(manager.clone()).history(v1::StackHistoryRequest::default())).await.map_err(status_to_failure)?;
     let listed = collect(ControlClient::new(manager.clone()).stream_nodes(v1::StreamNodesRequest::default())).await;
     let checked = checked_nodes(view.nodes, listed.map_err(status_to_failure)?.nodes);
     let mut nodes = colleagues.peers.members().refreshed_for_manager("encrypt a network").await?;

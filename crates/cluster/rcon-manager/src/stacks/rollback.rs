@@ -1,0 +1,198 @@
+//! Plans the return of a stack to an earlier release, on request or after a failed deploy. Pure.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::v1::{self, ObjectAction, ObjectKind, ReleaseKind, RestartCondition, ServiceChange, TaskState};
+use rcon_state::{RollbackStep, State, last_served};
+use rcon_types::{Failure, FailureKind};
+
+use super::{
+    deploy::require_own,
+    plan::{Plan, object, service},
+    secrets::object_kind,
+};
+use crate::services::spec::check_runnable;
+
+/// `to` is the number of a release, or 0 for the last earlier one that has served.
+pub(super) fn plan(state: &State, options: &v1::ReleaseOptions, to: u64, now_ms: u64) -> Result<Plan, Failure> {
+    let (stack, target) = target(state, &options.stack, to)?;
+    let mut plan = begin(stack, target, ReleaseKind::Rollback, options.source.clone(), now_ms);
+    let is_current = stack.releases.first().is_some_and(|current| current.number == target.number);
+    let steps = if is_current { Vec::new() } else { state.release_steps(&stack.name, target) };
+    let mut unchanged = state.services_of_stack(&stack.name);
+    for step in steps {
+        let name = step.name;
+        unchanged.remove(name);
+        let risk = repeats_one_off(state, &step)
+            .then(|| format!("the rollback runs the one-off service `{name}` again, with its earlier specification"));
+        let added = match risk {
+            Some(risk) if !options.force => Err(Failure::new(FailureKind::FailedPrecondition, risk)
+                .hint("add --force to accept that, or use `rconctl service rollback SERVICE` for single services")),
+            risk => {
+                plan.warnings.extend(risk);
+                add(&mut plan, state, step)
+            }
+        };
+        if let Err(failure) = added {
+            plan.refuse(ObjectKind::Service, name, failure);
+        }
+    }
+    for spec in unchanged.into_values().filter_map(|(_, service)| service.spec.clone()) {
+        plan.put_service(state, spec, None, None)?;
+    }
+    if plan.is_unchanged() {
+        plan.change.release = None;
+    }
+    describe_secrets(&mut plan, state);
+    if let Some(after) = plan.check(state, &options.unprotect)? {
+        plan.describe_services(state, &after, options.dry_run);
+    }
+    Ok(plan)
+}
+
+/// The automatic rollback of the current release, if it changes anything, and the notes for the verdict of that release.
+pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (Option<v1::ReleaseChange>, Vec<String>) {
+    let failed = stack.releases.first().filter(|current| current.kind() == ReleaseKind::Deploy && !current.has_served);
+    let Some((failed, target)) = failed.zip(last_served(stack)) else { return (None, Vec::new()) };
+    let (mut plan, mut notes) = (begin(stack, target, ReleaseKind::AutomaticRollback, None, now_ms), Vec::new());
+    let kept: BTreeSet<&str> = failed.kept_on_failure.iter().map(String::as_str).collect();
+    let orphans: BTreeSet<&str> = failed.orphans.iter().map(String::as_str).collect();
+    for mut step in state.release_steps(&stack.name, target).into_iter().filter(|step| !orphans.contains(step.name)) {
+        let name = step.name;
+        if let Some(reason) = kept.contains(name).then_some("its file names a `failure_action`").or_else(|| reason_to_stay(state, &step)) {
+            notes.push(format!("service `{name}` was not rolled back: {reason}"));
+            continue;
+        }
+        if let Some((restored, current)) = step.target.as_mut().zip(step.current.and_then(|current| current.spec.as_ref())) {
+            notes.extend(rcon_planner::protection::keep(restored, current));
+        }
+        if let Err(failure) = add(&mut plan, state, step) {
+            plan.refuse(ObjectKind::Service, name, failure);
+        }
+    }
+    plan.change.ignores_jobs = true;
+    let checked = plan.check(state, &[]);
+    let refusals = plan.refusals.iter().filter_map(|refused| Some((&refused.name, &refused.failure.as_ref()?.message)));
+    notes.extend(refusals.map(|(name, message)| format!("service `{name}` was not rolled back: {message}")));
+    match checked {
+        Ok(Some(_)) => return (plan.changes_services().then_some(plan.change), notes),
+        Ok(None) => notes.insert(0, format!("the stack could not return to release {}", target.number)),
+        Err(failure) => notes.insert(0, format!("the stack could not return to release {}: {}", target.number, failure.message)),
+    }
+    (None, notes)
+}
+
+fn target<'a>(state: &'a State, name: &str, to: u64) -> Result<(&'a v1::Stack, &'a v1::Release), Failure> {
+    let stack = state.stack(name);
+    if stack.is_none() && state.services_of_stack(name).is_empty() {
+        return Err(
+            Failure::new(FailureKind::NotFound, format!("nothing found in stack: {name}")).hint("`rconctl stack ls` lists the stacks")
+        );
+    }
+    let numbered = |stack: &'a v1::Stack| {
+        let (position, release) = stack.releases.iter().enumerate().find(|(_, release)| release.number == to)?;
+        (position == 0 || !release.services.is_empty()).then_some(release)
+    };
+    stack.zip(stack.and_then(|stack| if to == 0 { last_served(stack) } else { numbered(stack) })).ok_or_else(|| {
+        let message = match to {
+            0 => format!("stack `{name}` has no previous release that has served"),
+            _ => format!("stack `{name}` has no release {to} with saved services"),
+        };
+        Failure::new(FailureKind::FailedPrecondition, message).hint(format!("`rconctl stack history {name}` lists the releases for --to"))
+    })
+}
+
+fn begin(stack: &v1::Stack, target: &v1::Release, kind: ReleaseKind, source: Option<v1::ReleaseSource>, now_ms: u64) -> Plan {
+    // Services of both releases may run afterwards.
+    let known = stack.releases.first().and_then(|current| current.variables.as_ref()).zip(target.variables.as_ref());
+    let variables = known.map(|(current, target)| current.values.iter().chain(&target.values).cloned().collect::<BTreeSet<String>>());
+    let release = v1::Release {
+        kind: kind.into(),
+        source,
+        restored: target.number,
+        orphans: target.orphans.clone(),
+        variables: variables.map(|names| v1::StringList { values: names.into_iter().collect() }),
+        ..Default::default()
+    };
+    Plan { restored: target.number, ..Plan::new(&stack.name, release, now_ms) }
+}
+
+fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Failure> {
+    let (name, current) = (step.name, service(state, step.name));
+    let Some(spec) = step.target else {
+        step.current.into_iter().for_each(|current| plan.remove_service(name, current));
+        return Ok(());
+    };
+    if let Some(old) = current.and_then(|current| current.spec.as_ref()) {
+        require_own(&plan.stack, "service", name, &old.labels)?;
+    }
+    check_runnable(state, &spec)?;
+    let change = if current.is_some() { ServiceChange::Rollback } else { ServiceChange::Create };
+    let mut status = rcon_planner::status_after(current, &spec, change, plan.now_ms);
+    // An earlier migration must not run on a later schema unasked.
+    if spec.runs_once() && current.and_then(|current| current.status.as_ref()?.job) != status.job {
+        plan.warnings.push(format!("job `{name}` is restored, but does not run; `rconctl service update --force {name}` runs it"));
+        let completed =
+            current.filter(|old| old.spec.as_ref().is_some_and(v1::ServiceSpec::runs_once) && rcon_planner::view(state, old).converged);
+        let skipped = status.job.map(|job| v1::JobStatus { finished_ms: plan.now_ms, ..job });
+        status.job = completed.and_then(|old| old.status.as_ref()?.job).or(skipped);
+    }
+    // A login that the service has is newer than the saved one.
+    let image = spec.task.as_ref().and_then(|task| task.container.as_ref()).map_or("", |container| &container.image);
+    let has_login = state.service_by_name(name).is_some_and(|id| state.service_login(id, image).is_some());
+    plan.put_service(state, spec, Some(status), step.login.filter(|_| !has_login))
+}
+
+/// Adds the secrets and configs of which the services get other versions.
+fn describe_secrets(plan: &mut Plan, state: &State) {
+    let mut changes = BTreeSet::new();
+    for spec in plan.change.services.iter().flat_map(|write| &write.spec) {
+        let running = service(state, &spec.name).and_then(|current| current.spec.as_ref()).map_or(&[][..], v1::ServiceSpec::secrets);
+        for used in spec.secrets() {
+            let old = running.iter().find(|old| old.secret_id == used.secret_id && old.data_version != used.data_version);
+            changes.extend(old.map(|old| (object_kind(used.kind()), used.name.clone(), old.data_version, used.data_version)));
+        }
+    }
+    for (kind, name, old, new) in changes {
+        plan.objects.push(v1::PlannedObject { detail: format!("version {old} to {new}"), ..object(kind, &name, ObjectAction::Update) });
+    }
+}
+
+fn replaces_tasks(step: &RollbackStep<'_>, old: &v1::ServiceSpec) -> bool {
+    !step.target.as_ref().is_some_and(|spec| spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref()))
+}
+
+/// Why an automatic rollback leaves a service alone.
+fn reason_to_stay(state: &State, step: &RollbackStep<'_>) -> Option<&'static str> {
+    let (current, id) = (step.current?, state.service_by_name(step.name)?);
+    let spec = current.spec.as_ref().filter(|spec| replaces_tasks(step, spec))?;
+    // The states between ASSIGNED and RUNNING are not stored, so a task that may start counts as started.
+    let has_started =
+        |task: &v1::Task| task.assigned_ms != 0 && task.desired_state() > TaskState::Ready && task.state() != TaskState::Rejected;
+    let tasks = || state.tasks_of_service(id).map(|(_, task)| task).filter(|task| rcon_planner::is_current(state, current, task));
+    if state.running_job(id).is_some() && (spec.runs_once() || step.target.is_none()) {
+        Some("the job is still running")
+    } else if spec.runs_once() {
+        let has_completed = rcon_planner::view(state, current).converged && tasks().any(|task| task.state() == TaskState::Complete);
+        has_completed.then_some("the job has completed")
+    } else if spec.has_data() && tasks().any(has_started) {
+        Some("it has data, and a task of its new specification has started")
+    } else {
+        repeats_one_off(state, step).then_some("it has completed, and its earlier specification would run again")
+    }
+}
+
+/// Stacks that were written for Docker often have a service that is not restarted in place of a job.
+fn repeats_one_off(state: &State, step: &RollbackStep<'_>) -> bool {
+    let old = step.current.and_then(|current| current.spec.as_ref());
+    let may_finish = step
+        .target
+        .as_ref()
+        .and_then(|spec| spec.task.as_ref()?.restart)
+        .is_some_and(|restart| restart.condition() != RestartCondition::Any);
+    let tasks = || state.service_by_name(step.name).into_iter().flat_map(|id| state.tasks_of_service(id)).map(|(_, task)| task);
+    may_finish
+        && old.is_some_and(|old| !old.mode().is_job() && replaces_tasks(step, old))
+        && tasks().any(|task| task.state() == TaskState::Complete)
+        && !tasks().any(v1::Task::is_serving)
+}
