@@ -65,6 +65,7 @@ pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (O
         }
         if let Some((restored, current)) = step.target.as_mut().zip(step.current.and_then(|current| current.spec.as_ref())) {
             notes.extend(rcon_planner::protection::keep(restored, current));
+            notes.extend(rcon_planner::protection::keep_networks(state, restored, current));
         }
         if let Err(failure) = add(&mut plan, state, step) {
             plan.refuse(ObjectKind::Service, name, failure);
