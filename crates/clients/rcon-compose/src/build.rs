@@ -1,6 +1,9 @@
 //! The image build of a service.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use rcon_proto::{Bytes, v1};
 
@@ -9,8 +12,8 @@ use crate::{Diagnostics, Host, Position, Stack, path, stack::Source};
 /// Which services with `build` are built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Building {
-    /// Those without `image`.
-    WithoutImage,
+    /// Those without `image`, and the others as their `pull_policy` says.
+    ByPolicy,
     /// All of them, as with `--build`.
     All,
 }
@@ -21,6 +24,8 @@ pub struct Build {
     pub position: Position,
     /// The name of the result, which is the image of the service.
     pub image: String,
+    /// Whether it runs at each deploy, or only when the managers ask for it.
+    pub policy: v1::BuildPolicy,
     /// The directory of the context; absolute.
     pub context: PathBuf,
     /// Where the instructions are.
@@ -34,6 +39,8 @@ pub struct Build {
     /// Without the Dockerfile, the secrets and the logins.
     pub(crate) head: v1::BuildHead,
     pub(crate) secrets: Vec<BuildSecret>,
+    /// What is wrong with a build that may not have to run.
+    pub(crate) deferred: Diagnostics,
 }
 
 /// The source of a build's instructions.
@@ -83,12 +90,21 @@ impl Build {
         (&self.context, &self.directories, &self.ssh) == (&other.context, &other.directories, &other.ssh)
     }
 
-    fn needs(&self, other: &Self) -> bool {
-        self.service_contexts.values().any(|image| *image == other.image)
+    /// The names of its result.
+    #[must_use]
+    pub fn tags(&self) -> &[String] {
+        &self.head.tags
+    }
+
+    fn context_images(&self) -> BTreeSet<&String> {
+        self.service_contexts.values().collect()
     }
 
     /// The settings of the build with its secrets, each of at most `secret_limit_bytes`. The caller adds the Dockerfile and the logins.
+    /// Call it only for a build that is to run: it reports the problems that do not count otherwise.
     pub fn head(&self, host: &dyn Host, secret_limit_bytes: usize, diagnostics: &mut Diagnostics) -> v1::BuildHead {
+        diagnostics.errors.extend(self.deferred.errors.iter().cloned());
+        diagnostics.warnings.extend(self.deferred.warnings.iter().cloned());
         let mut head = self.head.clone();
         for secret in &self.secrets {
             let data = match &secret.source {
@@ -112,14 +128,17 @@ impl Stack {
         let mut services: Vec<_> = self.services.iter().collect();
         services.sort_by_key(|service| service.level);
         let builds: Vec<&Build> = services.into_iter().filter_map(|service| service.build.as_ref()).collect();
-        build_order(builds.len(), |a, b| builds[a].needs(builds[b])).into_iter().map(|index| builds[index]).collect()
+        let needed: Vec<_> = builds.iter().map(|build| build.context_images()).collect();
+        build_order(builds.len(), |a, b| needed[a].contains(&builds[b].image)).into_iter().map(|index| builds[index]).collect()
     }
 
     /// Refuses builds that need each other's images.
     pub(crate) fn check_build_order(&self, diagnostics: &mut Diagnostics) {
-        let builds = self.builds();
+        let mut builds = self.builds();
+        builds.retain(|build| build.policy == v1::BuildPolicy::Always);
         for (index, build) in builds.iter().enumerate() {
-            if let Some(later) = builds[index..].iter().find(|later| build.needs(later)) {
+            let needed = build.context_images();
+            if let Some(later) = builds[index..].iter().find(|later| needed.contains(&later.image)) {
                 let message = format!("the additional contexts form a cycle through image `{}`", later.image);
                 diagnostics.errors.insert(build.position.problem(message, "remove one of the `service:` contexts"));
             }

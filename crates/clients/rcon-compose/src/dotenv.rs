@@ -12,6 +12,8 @@ use crate::{
 pub struct DotenvReader<'a> {
     /// The variables outside the file. They win over its earlier lines in `${…}`, and give a value to a name without `=`.
     pub lookup: &'a dyn Fn(&str) -> Option<String>,
+    /// Whether the file's variables are given to containers. Otherwise they only count where they are used.
+    pub is_for_service: bool,
     pub budget: &'a mut Budget,
     pub diagnostics: &'a mut Diagnostics,
 }
@@ -33,9 +35,10 @@ impl DotenvReader<'_> {
     /// Adds the variables of a file in the format of `run --env-file`, whose values are taken as they are.
     pub fn read_raw(&mut self, text: &str, file: &Position, variables: &mut Map) -> Result<(), Problem> {
         for (line, number) in text.lines().map(str::trim_start).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#')) {
-            let (name, value) =
-                line.split_once('=').map_or_else(|| (line, (self.lookup)(line)), |(name, value)| (name, Some(value.to_owned())));
-            self.insert(name, value, &file.at(number, ""), variables)?;
+            match line.split_once('=') {
+                Some((name, value)) => self.insert(name, Some(value.to_owned()), &file.at(number, ""), variables)?,
+                None => self.inherit(line, &file.at(number, ""), variables)?,
+            }
         }
         Ok(())
     }
@@ -50,7 +53,7 @@ impl DotenvReader<'_> {
         let name = line[..end.unwrap_or(line.len())].trim();
         let name = name.strip_prefix("export ").or_else(|| name.strip_prefix("export\t")).map_or(name, str::trim_start);
         let Some(end) = end else {
-            self.insert(name, (self.lookup)(name), position, variables)?;
+            self.inherit(name, position, variables)?;
             return Ok(text);
         };
         let start = text[end + 1..].trim_start_matches([' ', '\t']);
@@ -70,6 +73,15 @@ impl DotenvReader<'_> {
         let value = Interpolator { lookup: &lookup, position: &position, diagnostics: self.diagnostics }.expand(&template)?;
         self.insert(name, Some(value), &position, variables)?;
         Ok(rest)
+    }
+
+    /// A name without `=` takes the value that it has outside the file.
+    fn inherit(&mut self, name: &str, position: &Position, variables: &mut Map) -> Result<(), Problem> {
+        let value = (self.lookup)(name);
+        if self.is_for_service && (value.is_some() || !variables.contains_key(name)) {
+            self.diagnostics.variables.record(name, value.as_deref(), position);
+        }
+        self.insert(name, value, position, variables)
     }
 
     fn insert(&mut self, name: &str, value: Option<String>, position: &Position, variables: &mut Map) -> Result<(), Problem> {

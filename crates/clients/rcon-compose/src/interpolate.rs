@@ -49,8 +49,13 @@ impl Interpolator<'_> {
     fn braced(&mut self, expression: &str, depth: usize) -> Result<String, Problem> {
         let (name, rest) = split_name(expression);
         let (empty_is_unset, operation) = rest.strip_prefix(':').map_or((false, rest), |operation| (true, operation));
-        let value = (self.lookup)(name).filter(|value| !(empty_is_unset && value.is_empty()));
-        match (operation.split_at_checked(1), value) {
+        let found = (self.lookup)(name);
+        let is_unset = found.is_none();
+        if found.is_some() {
+            self.diagnostics.variables.record(name, found.as_deref(), self.position);
+        }
+        let value = found.filter(|value| !(empty_is_unset && value.is_empty()));
+        let expanded = match (operation.split_at_checked(1), value) {
             _ if name.is_empty() => Err(self.position.problem("`${` is not followed by the name of a variable", SYNTAX)),
             _ if rest.is_empty() => Ok(self.value_or_empty(name)),
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
@@ -63,11 +68,18 @@ impl Interpolator<'_> {
                 Err(self.position.problem(message, format!("set {name} in the environment or in .env")))
             }
             _ => Err(self.position.problem(format!("`${{{name}` is followed by an unknown operator"), SYNTAX)),
+        }?;
+        // An empty value does not make `${NAME+…}` empty, so the user could not confirm that one.
+        if is_unset && expanded.is_empty() && !rest.starts_with('+') {
+            self.diagnostics.variables.record(name, None, self.position);
         }
+        Ok(expanded)
     }
 
     fn value_or_empty(&mut self, name: &str) -> String {
-        (self.lookup)(name).unwrap_or_else(|| {
+        let value = (self.lookup)(name);
+        self.diagnostics.variables.record(name, value.as_deref(), self.position);
+        value.unwrap_or_else(|| {
             let hint = format!("set it in the environment or in .env; write $${name} to pass it to the container");
             self.diagnostics.warnings.insert(self.position.problem(format!("the variable {name} is not set, and is taken as empty"), hint));
             String::new()

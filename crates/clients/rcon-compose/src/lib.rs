@@ -1,12 +1,13 @@
-//! Compose files, by the Compose Specification: from YAML to the specifications of a stack, and to the plan of a deploy.
+//! Compose files, by the Compose Specification: from YAML to the specifications of a stack, and to the request of a deploy.
 //!
-//! [`load`] parses, interpolates, checks and merges files into a [`Project`]. [`Project::convert`] makes a [`Stack`] of it, and a
-//! [`Plan`] compares that with the cluster. Files and variables come in through [`Host`]; nothing here reads them itself.
+//! [`load`] parses, interpolates, checks and merges files into a [`Project`]. [`Project::convert`] makes a [`Stack`] of it, and
+//! [`Stack::request`] asks the managers for that. Files and variables come in through [`Host`]; nothing here reads them itself.
 //! Each step adds all the errors and warnings that it finds to [`Diagnostics`], each with its file, line and key.
 
 mod build;
 mod convert;
 mod dotenv;
+mod dry_run;
 mod interpolate;
 mod limits;
 mod load;
@@ -14,18 +15,20 @@ mod merge;
 mod misplaced_routes;
 mod node;
 mod path;
-mod plan;
 mod problem;
+mod request;
 mod schema;
 mod stack;
+mod variables;
 mod yaml;
 
 use std::{io, path::Path};
 
 pub use build::{Build, Building, Dockerfile, build_order, is_remote_context};
+pub use dry_run::{describe_changes, noun};
 pub use load::{Options, Project, load};
-pub use plan::{Cluster, Encryption, Plan, SecretStep, ServiceStep};
 pub use problem::{Diagnostics, Position, Problem};
+pub use request::refusal;
 pub use stack::{IMAGE_LABEL, Network, STACK_LABEL, Secret, Service, Stack};
 
 /// The files and the environment of the machine on which the user typed the command.

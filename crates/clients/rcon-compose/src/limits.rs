@@ -12,6 +12,8 @@ pub const MAX_DEPTH: usize = 64;
 pub const MAX_CHAIN: usize = 32;
 /// The most ports that one entry of `ports` expands to. A service cannot have more.
 pub const MAX_PORTS: usize = 1_024;
+/// The most items of a list under a known key.
+pub const MAX_ITEMS: usize = 10_000;
 /// The most services of a stack.
 pub const MAX_SERVICES: usize = 1_000;
 /// What a value counts for in a [`Budget`], beside its text.

@@ -12,33 +12,40 @@ use crate::{
 /// `path` is where both values are, such as `["services", "web"]`.
 ///
 /// Tags stay on the result, since a service is merged with its base first and with earlier files afterwards.
-pub fn merge(base: &mut Node, mut other: Node, path: &[&str]) {
+///
+/// Returns the size of the lists in `base` that it has searched, for a budget: many documents may each add to one list.
+pub fn merge(base: &mut Node, mut other: Node, path: &[&str]) -> usize {
     if other.tag != Tag::None || base.tag == Tag::Reset {
         *base = Node { tag: if other.tag == Tag::Reset { Tag::Reset } else { Tag::Override }, ..other };
-        return;
+        return 0;
     }
     if is_replaced(base, &other, path) {
         *base = Node { tag: base.tag, ..other };
-        return;
+        return 0;
     }
     if matches!(path, ["services", _, "depends_on"]) && base.is_map() != other.is_map() {
         names_to_map(base);
         names_to_map(&mut other);
     }
+    let mut searched_bytes = 0;
     match (&mut base.value, other.value) {
         (_, Value::Null) => {}
         (Value::Map(map), Value::Map(entries)) => {
             for (key, node) in entries {
                 if let Some(existing) = map.get_mut(&key) {
-                    merge(existing, node, &[path, &[key.as_str()]].concat());
+                    searched_bytes += merge(existing, node, &[path, &[key.as_str()]].concat());
                 } else {
                     map.insert(key, node);
                 }
             }
         }
-        (Value::List(list), Value::List(items)) => merge_lists(list, items, path),
+        (Value::List(list), Value::List(items)) => {
+            searched_bytes = list.iter().map(Node::size).sum();
+            merge_lists(list, items, path);
+        }
         (_, value) => *base = Node { value, tag: base.tag, position: other.position },
     }
+    searched_bytes
 }
 
 /// Removes the values that are tagged `!reset`, and all tags.
@@ -88,11 +95,11 @@ fn merge_lists(list: &mut Vec<Node>, items: Vec<Node>, path: &[&str]) {
 
 /// A file that only changes a route's port must not open it to everyone.
 fn replace_route(route: &mut Node, next: Node) {
-    let old = std::mem::replace(route, next);
+    let mut old = std::mem::replace(route, next);
     let (Tag::None, Value::Map(map)) = (route.tag, &mut route.value) else { return };
     for key in ["allow", "auth"] {
-        if let Some(value) = old.get(key) {
-            map.entry(key.to_owned()).or_insert_with(|| value.clone());
+        if let Some(value) = old.remove(key) {
+            map.entry(key.to_owned()).or_insert(value);
         }
     }
 }

@@ -1,14 +1,25 @@
 //! Finds routes in places where nothing reads them. Labels and extensions accept any key, so the schema cannot refuse these.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use rcon_proto::routes::{self, ROUTES_LABEL};
 
 use crate::{Diagnostics, Problem, Stack, node::Node};
 
 const HINT: &str = "write routes in the service's `deploy.x-rcon.routes`, or as the label `rcon.routes` in its `deploy.labels`";
 
+/// The hosts of routes by the key of their service, and all of them under `None`.
+type Hosts<'a> = BTreeMap<Option<&'a str>, BTreeSet<&'a str>>;
+
 /// Warns of each route in the merged document that the conversion has not read.
 pub fn warn(root: &Node, stack: &Stack, diagnostics: &mut Diagnostics) {
-    visit(root, &mut Vec::new(), stack, diagnostics);
+    let mut hosts = Hosts::new();
+    for spec in stack.services.iter().map(|service| &service.spec) {
+        for owner in [None, spec.name.get(stack.name.len() + 1..)] {
+            hosts.entry(owner).or_default().extend(spec.routes.iter().map(|route| route.host.as_str()));
+        }
+    }
+    visit(root, &mut Vec::new(), &hosts, diagnostics);
 }
 
 /// Names the right place in an error of the schema, if the refused value is a route or holds one.
@@ -22,7 +33,7 @@ pub fn with_hint(node: &Node, problem: Problem) -> Problem {
     if is_route && !is_service && !path.ends_with("x-rcon.routes") { Problem { hint: HINT.to_owned(), ..problem } } else { problem }
 }
 
-fn visit<'a>(node: &'a Node, path: &mut Vec<&'a str>, stack: &Stack, diagnostics: &mut Diagnostics) {
+fn visit<'a>(node: &'a Node, path: &mut Vec<&'a str>, hosts: &Hosts<'a>, diagnostics: &mut Diagnostics) {
     let is_misplaced = match path[..] {
         ["services", _, "deploy", "x-rcon", "routes"] | ["services", _, "deploy", "labels", ROUTES_LABEL] => return,
         ["services", _, "deploy", "x-rcon"] | ["services" | "networks" | "volumes" | "secrets" | "configs", _] | [] => false,
@@ -32,19 +43,19 @@ fn visit<'a>(node: &'a Node, path: &mut Vec<&'a str>, stack: &Stack, diagnostics
         [.., key] => is_our_key(key) || (is_route_key(key) && looks_like_route(node)),
     };
     if is_misplaced {
-        if !is_anchor(node, path, stack) {
+        if !is_anchor(node, path, hosts) {
             diagnostics.warnings.insert(node.position.problem("ignored: this gives no service a route", HINT));
         }
         return;
     }
     for (key, value) in node.entries() {
         path.push(key);
-        visit(value, path, stack, diagnostics);
+        visit(value, path, hosts, diagnostics);
         path.pop();
     }
     for item in node.items() {
         path.push("");
-        visit(item, path, stack, diagnostics);
+        visit(item, path, hosts, diagnostics);
         path.pop();
     }
 }
@@ -71,15 +82,13 @@ fn looks_like_route(node: &Node) -> bool {
 }
 
 /// Whether the value is in an extension, and its service has such a route. For a top-level extension, any service counts.
-fn is_anchor(node: &Node, path: &[&str], stack: &Stack) -> bool {
-    let owner = if let ["services", key, ..] = path { Some(format!("{}_{key}", stack.name)) } else { None };
-    let services = stack.services.iter().filter(|service| owner.as_ref().is_none_or(|name| *name == service.spec.name));
-    path.iter().any(|key| key.starts_with("x-"))
-        && services.flat_map(|service| &service.spec.routes).any(|route| names_host(node, &route.host))
+fn is_anchor<'a>(node: &Node, path: &[&'a str], hosts: &Hosts<'a>) -> bool {
+    let owner = if let ["services", key, ..] = path { Some(*key) } else { None };
+    path.iter().any(|key| key.starts_with("x-")) && hosts.get(&owner).is_some_and(|hosts| names_host(node, hosts))
 }
 
-fn names_host(node: &Node, host: &str) -> bool {
+fn names_host(node: &Node, hosts: &BTreeSet<&str>) -> bool {
     let mut words = node.text().unwrap_or_default().split([' ', '\n', ';', ',', '=', ':', '/']);
-    words.any(|word| word.eq_ignore_ascii_case(host))
-        || node.get("host").into_iter().chain(node.items()).any(|inner| names_host(inner, host))
+    words.any(|word| hosts.contains(word.to_ascii_lowercase().as_str()))
+        || node.get("host").into_iter().chain(node.items()).any(|inner| names_host(inner, hosts))
 }

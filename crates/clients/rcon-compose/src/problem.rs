@@ -9,7 +9,7 @@ use std::{
 
 use rcon_types::{Failure, failure::untyped, text::escape_controls};
 
-use crate::Host;
+use crate::{Host, variables::Variables};
 
 /// All that is wrong or worth knowing about a project, by file and line.
 #[derive(Debug, Default)]
@@ -18,6 +18,7 @@ pub struct Diagnostics {
     pub errors: BTreeSet<Problem>,
     /// What is ignored, or done differently than the file says.
     pub warnings: BTreeSet<Problem>,
+    pub(crate) variables: Variables,
 }
 
 impl Diagnostics {
@@ -66,6 +67,12 @@ pub struct Position {
     pub(crate) line: usize,
     pub(crate) key: Rc<str>,
     pub(crate) scope: Rc<Scope>,
+}
+
+impl fmt::Debug for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
 }
 
 impl Position {

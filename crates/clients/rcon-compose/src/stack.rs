@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 pub use rcon_proto::services::STACK_LABEL;
 use rcon_proto::{Bytes, v1};
 
-use crate::{Build, Diagnostics, Host, Position, path};
+use crate::{Build, Diagnostics, Host, Position, path, variables::Variables};
 
 /// The label of a service that holds its image as the file names it.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
@@ -20,6 +20,7 @@ pub struct Stack {
     pub secrets: Vec<Secret>,
     /// By name.
     pub services: Vec<Service>,
+    pub(crate) variables: Variables,
 }
 
 /// An overlay network.
@@ -57,8 +58,10 @@ pub struct Service {
     pub position: Position,
     /// With the image as the file names it, and without the defaults that managers fill in.
     pub spec: v1::ServiceSpec,
-    /// How its image is built, if it is.
+    /// How its image is built, if it may be.
     pub build: Option<Build>,
+    /// Whether the files exclude it from automatic rollbacks.
+    pub(crate) is_kept_on_failure: bool,
     /// The length of its longest chain of dependencies.
     pub(crate) level: usize,
     /// Where the settings are that managers can name in a refusal.

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, path::Path};
 
 use rcon_compose::{Building, Diagnostics, Dockerfile, Stack};
-use rcon_proto::v1;
+use rcon_proto::v1::{self, BuildPolicy};
 
-use crate::files::{Files, assert_has, compose, lines};
+use crate::files::{Files, assert_has, compose, lines, web};
 
 fn convert(files: &Files, name: &str, building: Building) -> (Stack, Diagnostics) {
     let mut diagnostics = Diagnostics::default();
@@ -17,7 +17,7 @@ fn pairs<V: From<&'static str>>(pairs: &[(&str, &'static str)]) -> BTreeMap<Stri
 }
 
 #[test]
-fn a_service_without_an_image_is_always_built_and_one_with_an_image_on_request() {
+fn a_service_without_an_image_is_always_built_and_one_with_an_image_if_that_is_missing() {
     let files = compose(
         "services:
   api: {build: ./api, depends_on: [Base]}
@@ -27,19 +27,53 @@ fn a_service_without_an_image_is_always_built_and_one_with_an_image_on_request()
 ",
     );
     let built = |stack: &Stack| -> Vec<String> {
-        stack.builds().iter().map(|build| format!("{} {}", build.image, build.context.display())).collect()
+        let always = stack.builds().into_iter().filter(|build| build.policy == BuildPolicy::Always);
+        always.map(|build| format!("{} {}", build.image, build.context.display())).collect()
     };
-    let (stack, found) = convert(&files, "Shop", Building::WithoutImage);
+    let (stack, found) = convert(&files, "Shop", Building::ByPolicy);
     assert_eq!(built(&stack), ["shop_base /app", "shop_api /app/api"]);
     assert_eq!(
         stack.services.iter().map(|service| service.image()).collect::<Vec<_>>(),
         ["shop_base", "shop_api", "postgres", "registry.lan/web:1"]
     );
-    assert_has(&lines(&found.warnings).concat(), &["services.web.build: ignored", "--build"]);
+    assert_eq!(stack.builds()[1].policy, BuildPolicy::IfMissing);
+    assert!(found.errors.is_empty() && found.warnings.is_empty(), "{found:#?}");
 
     let (stack, found) = convert(&files, "Shop", Building::All);
     assert_eq!(built(&stack), ["shop_base /app", "registry.lan/web:1 /web", "shop_api /app/api"]);
     assert!(found.errors.is_empty() && found.warnings.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn the_pull_policy_decides_for_all_services_with_the_image() {
+    for (keys, expected) in [
+        ("", BuildPolicy::IfMissing),
+        ("pull_policy: missing", BuildPolicy::IfMissing),
+        ("pull_policy: build", BuildPolicy::Always),
+        ("pull_policy: never", BuildPolicy::Always),
+        ("pull_policy: always", BuildPolicy::Never),
+        ("pull_policy: every_12h", BuildPolicy::Never),
+    ] {
+        let files = web(&format!("build: ., {keys}")).overridden("services: {worker: {image: 'docker.io/library/nginx:latest'}}");
+        let policies = |building| -> Vec<BuildPolicy> {
+            let (stack, mut found) = convert(&files, "shop", building);
+            let request = stack.request(&files, v1::ImageResolution::Always, &mut found);
+            assert!(found.errors.is_empty() && found.warnings.is_empty(), "{found:#?}");
+            request.services.iter().map(|service| service.image.as_ref().unwrap().build()).collect()
+        };
+        assert_eq!(policies(Building::ByPolicy), [expected; 2], "{keys}");
+        assert_eq!(policies(Building::All), [BuildPolicy::Always; 2], "{keys}");
+    }
+    assert_has(&web("build: ., pull_policy: often").error(), &["services.web.pull_policy", "if_not_present"]);
+}
+
+#[test]
+fn a_build_that_may_not_run_is_refused_when_it_is_needed() {
+    let files = web("build: {secrets: [token]}").overridden("secrets: {token: {environment: TOKEN}}");
+    let (stack, mut found) = (files.stack(), Diagnostics::default());
+    assert!(stack.secrets.is_empty());
+    stack.builds()[0].head(&files, 10, &mut found);
+    assert_has(&lines(&found.errors).concat(), &["TOKEN is not set"]);
 }
 
 #[test]
@@ -70,7 +104,7 @@ secrets:
 ",
     );
     let files = files.variable("FROM_SHELL", "2").variable("TOKEN", "t").file(".env", "FROM_FILE=3").file("shared.txt", "s");
-    let (stack, mut found) = convert(&files, "shop", Building::WithoutImage);
+    let (stack, mut found) = convert(&files, "shop", Building::ByPolicy);
     let build = stack.builds()[0];
     let expected = v1::BuildHead {
         tags: vec!["shop_web".into(), "web:2".into()],
@@ -112,7 +146,7 @@ fn additional_contexts_and_ssh_are_lists_or_mappings_and_a_service_context_is_bu
         "ssh: {default: null, git: keys/git}, additional_contexts: {lib: ../lib, os: 'docker-image://alpine', base: 'service:z'}",
     ] {
         let files = compose(format!("services: {{a: {{build: {{context: a, {keys}}}}}, b: {{build: b}}, z: {{build: z}}}}"));
-        let (stack, mut found) = convert(&files, "shop", Building::WithoutImage);
+        let (stack, mut found) = convert(&files, "shop", Building::ByPolicy);
         assert_eq!(stack.builds().iter().map(|build| &build.image).collect::<Vec<_>>(), ["shop_z", "shop_a", "shop_b"]);
         let build = stack.builds()[1];
         assert_eq!(build.directories, pairs(&[("lib", "/lib")]));
@@ -140,7 +174,7 @@ fn what_cannot_be_built_is_refused_only_if_the_service_is_built() {
         ("{secrets: [stored]}", "a secret of the cluster"),
     ] {
         let files = compose(format!("services: {{web: {{image: web, build: {build}}}}}\nsecrets: {{stored: {{external: true}}}}"));
-        assert_eq!(lines(&convert(&files, "shop", Building::WithoutImage).1.errors), [""; 0]);
+        assert_eq!(lines(&convert(&files, "shop", Building::ByPolicy).1.errors), [""; 0]);
         assert_has(&lines(&convert(&files, "shop", Building::All).1.errors).concat(), &["compose.yaml:1", part]);
     }
     let pinned = compose("services: {web: {image: 'web@sha256:ab', build: .}}");

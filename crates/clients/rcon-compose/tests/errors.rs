@@ -100,7 +100,7 @@ fn each_ignored_key_is_named_with_its_line() {
 services:
   web:
     image: nginx
-    build: .
+    pull_policy: never
     container_name: web
     x-mine: 1
     networks:
@@ -119,7 +119,7 @@ networks:
     let places: Vec<String> = found.warnings.iter().map(|warning| format!("{} {}", warning.line, warning.key)).collect();
     let expected = [
         "1 name",
-        "5 services.web.build",
+        "5 services.web.pull_policy",
         "6 services.web.container_name",
         "9 services.web.networks.front.ipv4_address",
         "11 services.web.volumes[0]",
@@ -167,4 +167,22 @@ fn a_seccomp_profile_that_is_no_json_object_is_refused_as_by_the_flag() {
         let error = web("security_opt: ['seccomp=profile.json']").file("profile.json", profile).error();
         assert_has(&error, &["security_opt[0]", "`profile.json` is empty or not a JSON object", "seccomp=builtin"]);
     }
+}
+
+#[test]
+fn long_lists_are_refused_before_their_items_are_compared() {
+    let routes =
+        |count| web(&format!("deploy: {{x-rcon: {{routes: [{}]}}}}", (0..count).map(|n| format!("a{n}.lan:80,")).collect::<String>()));
+    assert_has(&routes(101).error(), &["x-rcon.routes: a service has at most 100 routes"]);
+    assert_has(&routes(10_001).error(), &["x-rcon.routes: a list has at most 10000 items"]);
+    let ranges = "{target: 80, published: 1-1000},".repeat(11);
+    assert_has(&web(&format!("ports: [{ranges}]")).error(), &["at most 1024 ports"]);
+
+    let large = "x".repeat(100_000);
+    let documents =
+        format!("services: {{web: {{image: a, dns_opt: [{large}]}}}}\n{}", "---\nservices: {web: {dns_opt: [a]}}\n".repeat(400));
+    assert_has(&compose(documents).error(), &["expands to more than"]);
+    let mounts: String = (0..400).map(|n| format!("'data:/{n}',")).collect();
+    let labelled = web(&format!("volumes: [{mounts}]")).overridden(&format!("volumes: {{data: {{labels: {{a: {large}}}}}}}"));
+    assert_has(&labelled.error(), &["volumes.data", "expands to more than"]);
 }

@@ -76,6 +76,11 @@ impl Files {
     }
 
     #[track_caller]
+    pub fn request(&self) -> v1::DeployRequest {
+        self.stack().request(self, v1::ImageResolution::Always, &mut Diagnostics::default())
+    }
+
+    #[track_caller]
     pub fn spec(&self, name: &str) -> v1::ServiceSpec {
         self.stack().services.into_iter().map(|service| service.spec).find(|spec| spec.name == format!("shop_{name}")).unwrap()
     }

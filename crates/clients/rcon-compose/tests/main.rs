@@ -1,12 +1,12 @@
-//! Tests of Compose files from their text to the plan of a deploy, as one program.
+//! Tests of Compose files from their text to the request of a deploy, as one program.
 
 mod builds;
 mod conversion;
 mod errors;
 mod files;
 mod merging;
-mod plans;
 mod policy;
+mod requests;
 mod routes;
 mod standby;
 mod syntax;

@@ -1,7 +1,6 @@
 //! Allow lists, and the network option `policy`.
 
-use rcon_compose::{Cluster, Diagnostics, Plan};
-use rcon_proto::{policy, v1};
+use rcon_proto::policy;
 
 use crate::files::{Files, assert_has, compose, lines, web};
 
@@ -77,12 +76,7 @@ fn no_mistake_leaves_a_service_open() {
 }
 
 #[test]
-fn an_open_network_is_not_taken_for_one_that_denies() {
-    let mut stack = web("").overridden("networks: {default: {driver_opts: {policy: deny}}}").stack();
+fn a_network_may_deny_by_default() {
+    let stack = web("").overridden("networks: {default: {driver_opts: {policy: deny}}}").stack();
     assert!(policy::denies_by_default(&stack.networks[0].spec));
-    let open = v1::Network { spec: Some(web("").stack().networks.remove(0).spec), ..Default::default() };
-    let cluster = Cluster { networks: vec![open], ..Cluster::default() };
-    let mut diagnostics = Diagnostics::default();
-    Plan::new(&mut stack, &cluster, false, &mut diagnostics);
-    assert_has(&lines(&diagnostics.errors).concat(), &["differs in policy"]);
 }

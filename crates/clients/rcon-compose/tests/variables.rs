@@ -1,6 +1,6 @@
 //! Interpolation, `.env` and `env_file`.
 
-use crate::files::{assert_has, compose, lines, web};
+use crate::files::{Files, assert_has, compose, lines, web};
 
 #[test]
 fn variables_are_expanded_with_defaults_and_replacements() {
@@ -84,4 +84,29 @@ fn a_value_that_starts_with_a_hash_does_not_end_a_command() {
 fn empty_dns_settings_are_left_out() {
     let names = web("dns: '${DNS:-}', dns_search: ['${DOMAIN:-}', lan], dns_opt: ''").container().names.unwrap();
     assert_eq!((names.servers.len(), names.search, names.options.len()), (0, vec!["lan".to_owned()], 0));
+}
+
+#[test]
+fn the_request_names_the_variables_with_a_value_and_those_that_left_one_empty() {
+    for (keys, is_emptied) in [
+        ("user: $A", true),
+        ("user: 'x${A}'", true),
+        ("user: '${A:-}'", true),
+        ("user: '${A:+x}'", true),
+        ("environment: [A]", true),
+        ("env_file: inherits", true),
+        ("env_file: [{path: inherits, format: raw}]", true),
+        ("env_file: expands", true),
+        ("build: {args: [A]}", true),
+        ("user: '${A:-default}'", false),
+    ] {
+        let files = || web(keys).file("inherits", "A").file("expands", "B=${A}").file(".env", "A\nUNUSED=1");
+        let names = |files: Files| {
+            let request = files.request();
+            (request.set_variables.concat(), request.unset_variables.concat())
+        };
+        assert_eq!(names(files()), (String::new(), if is_emptied { "A" } else { "" }.to_owned()), "{keys}");
+        assert_eq!(names(files().variable("A", "1")), ("A".to_owned(), String::new()), "{keys}");
+        assert_eq!(names(files().variable("A", "")), (String::new(), String::new()), "{keys}");
+    }
 }

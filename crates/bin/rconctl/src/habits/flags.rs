@@ -28,7 +28,7 @@ pub const COUNTERPARTS: &[(&str, &str, &str)] = &[
 ];
 
 const READS_FILES: &[&str] = &["stack", "stack deploy", "stack config"];
-const NAMES_STACK: &[&str] = &["stack rm", "stack rollback", "stack ps", "stack services", "stack logs"];
+const NAMES_STACK: &[&str] = &["stack rm", "stack rollback", "stack history", "stack ps", "stack services", "stack logs"];
 
 /// Flags with advice of their own, most of them from `docker compose`: the verbs that may be given them, their spellings, and the advice.
 const SPECIAL: &[(&[&str], &[&str], &str)] = &[
@@ -39,11 +39,10 @@ const SPECIAL: &[(&[&str], &[&str], &str)] = &[
     (READS_FILES, &["-f", "--file"], "name the Compose file with -c, as in `rconctl stack deploy -c FILE STACK`"),
     (READS_FILES, &["-p", "--project-name"], "the name is an argument, as in `rconctl stack deploy -c FILE STACK`"),
     (&["stack deploy"], &["--remove-orphans"], "use `--prune`"),
-    (&["stack deploy"], &["--wait"], "use `--detach=false`"),
-    (&["stack deploy"], &["--pull"], "use `--resolve-image always`"),
-    (&["stack deploy"], &["--no-build"], "leave it out: images are built only with `--build`"),
+    (&["stack deploy"], &["--wait"], "leave it out: a deploy waits unless it has `--detach`"),
+    (&["stack deploy"], &["--no-build"], "set `pull_policy: always` for a service that has both `build` and `image`"),
     (&["stack deploy"], &["--scale"], "set `deploy.replicas` in the Compose file, or run `rconctl service scale SERVICE=3`"),
-    (&["stack deploy"], &["--force-recreate", "--force"], "`rconctl service update --force SERVICE` replaces the tasks of a service"),
+    (&["stack deploy"], &["--force-recreate"], "`rconctl service update --force SERVICE` replaces the tasks of a service"),
     (&["stack rm"], &["-v", "--volumes"], "leave it out, and then remove each volume with `rconctl volume rm --node NODE VOLUME`"),
     (&["stack rm"], &["--remove-orphans"], "leave it out: all services of the stack are removed"),
     (

@@ -5,31 +5,52 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rcon_proto::v1::{self, SecretKind};
+use rcon_proto::v1::{self, BuildPolicy, SecretKind};
 use rcon_rules::container::names::stored_host;
 
 use super::{Converter, field::Field, security};
-use crate::{Build, Building, Dockerfile, build::BuildSecret, is_remote_context, path, schema::parse_flag};
+use crate::{Build, Building, Diagnostics, Dockerfile, build::BuildSecret, is_remote_context, path, schema::parse_flag};
 
 impl<'a> Converter<'a> {
-    /// The name of the image that is built for a service; `None` if none is built.
+    /// The name of the image of a service with `build`.
     pub(super) fn built_image(&self, key: &str, service: Field<'a>) -> Option<String> {
         service.peek("build")?;
-        let image = service.get("image");
-        match image.text().filter(|name| !name.is_empty()) {
-            None => Some(self.scoped(key).to_lowercase()),
-            Some(_) if self.building == Building::WithoutImage => None,
-            Some(name) => {
-                if name.contains('@') {
-                    image.error("a built image cannot be named by a digest", "remove the digest, or deploy without --build");
-                }
-                Some(name.to_owned())
+        Some(service.get("image").text().filter(|name| !name.is_empty()).map_or_else(|| self.scoped(key).to_lowercase(), str::to_owned))
+    }
+
+    /// The build of a service, unless it never runs. `platform` is that of the service, if it names one.
+    pub(super) fn build(&mut self, service: Field<'a>, image: String, platform: Option<&String>) -> Option<Build> {
+        let policy = self.build_policy(service);
+        if policy == BuildPolicy::Always {
+            if image.contains('@') {
+                service.get("image").error("a built image cannot be named by a digest", "remove the digest, or do not build the service");
             }
+            return Some(self.settings(service.get("build"), image, platform));
+        }
+        // A machine that only deploys may lack the sources and secrets of a build whose image the registry has.
+        let (build, deferred) = service.apart(|| self.settings(service.get("build"), image, platform));
+        (policy == BuildPolicy::IfMissing).then_some(Build { policy, deferred, ..build })
+    }
+
+    /// By the section "Using `build` and `image`" of the Compose Specification.
+    fn build_policy(&self, service: Field<'a>) -> BuildPolicy {
+        let expected = "one of missing, if_not_present, build, never, always, daily, weekly, every_DURATION";
+        let named = service.get("pull_policy").parse(expected, |text| match text {
+            "" | "missing" | "if_not_present" => Some(BuildPolicy::IfMissing),
+            // Without the registry, the build is the only source.
+            "build" | "never" => Some(BuildPolicy::Always),
+            "always" | "daily" | "weekly" | "refresh" => Some(BuildPolicy::Never),
+            _ => text.starts_with("every_").then_some(BuildPolicy::Never),
+        });
+        let image = service.get("image").text().unwrap_or_default();
+        match named.unwrap_or(BuildPolicy::IfMissing) {
+            _ if image.is_empty() || self.building == Building::All => BuildPolicy::Always,
+            BuildPolicy::IfMissing if image.contains('@') => BuildPolicy::Never,
+            policy => policy,
         }
     }
 
-    /// `platform` is that of the service, if it names one.
-    pub(super) fn build(&mut self, build: Field<'a>, image: String, platform: Option<&String>) -> Build {
+    fn settings(&mut self, build: Field<'a>, image: String, platform: Option<&String>) -> Build {
         let context = self.context(build.get("context"));
         let head = v1::BuildHead {
             tags: std::iter::once(image.clone()).chain(list(build.get("tags")).into_iter().map(Field::string)).collect(),
@@ -53,6 +74,7 @@ impl<'a> Converter<'a> {
         let mut converted = Build {
             position: build.position.clone(),
             image,
+            policy: BuildPolicy::Always,
             dockerfile: dockerfile(build, &context),
             context,
             directories: BTreeMap::new(),
@@ -60,6 +82,7 @@ impl<'a> Converter<'a> {
             ssh: self.ssh(build.get("ssh")),
             head,
             secrets,
+            deferred: Diagnostics::default(),
         };
         self.additional_contexts(build.get("additional_contexts"), &mut converted);
         converted

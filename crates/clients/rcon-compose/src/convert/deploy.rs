@@ -1,7 +1,7 @@
 //! `deploy`, and the older keys `scale`, `restart` and `platform`.
 
 use rcon_proto::{
-    routes,
+    routes::{self, MAX_SERVICE_ROUTES},
     v1::{self, FailureAction, RestartCondition, ServiceMode, UpdateOrder},
 };
 use rcon_rules::service::words;
@@ -42,12 +42,22 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
     task.placement = Some(placement(deploy.get("placement"), service.get("platform"), mode));
 }
 
+/// Whether the files name a `failure_action` that rules out a rollback. The specification cannot tell that from its default.
+pub fn is_kept_on_failure(service: Field<'_>, spec: &v1::ServiceSpec) -> bool {
+    let action = service.peek("deploy").and_then(|deploy| deploy.get("update_config")?.get("failure_action")?.text());
+    !spec.mode().is_job() && matches!(action, Some("pause" | "continue"))
+}
+
 /// Those of the label `rcon.routes`, with which a file works for `docker stack deploy` too, and those of `x-rcon`.
 fn add_routes(deploy: Field<'_>, spec: &mut v1::ServiceSpec) {
     if let Err(failure) = routes::take_label(spec) {
         deploy.get("labels").refuse(failure, "correct the label");
     }
-    for item in deploy.get("x-rcon").get("routes").items() {
+    let listed = deploy.get("x-rcon").get("routes");
+    if spec.routes.len() + listed.items().count() > MAX_SERVICE_ROUTES {
+        return listed.error(format!("a service has at most {MAX_SERVICE_ROUTES} routes"), "spread them over several services");
+    }
+    for item in listed.items() {
         let fields = ["host", "path", "port", "protocol", "tls", "redirect", "sticky", "strip", "auth"]
             .map(|key| Some((key, item.get(key).text()?)));
         let allow = item.get("allow");

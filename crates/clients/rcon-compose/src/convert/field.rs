@@ -165,6 +165,13 @@ impl<'a> Field<'a> {
         self
     }
 
+    /// Runs a conversion, and returns its errors and warnings instead of recording them.
+    pub fn apart<T>(self, convert: impl FnOnce() -> T) -> (T, Diagnostics) {
+        let earlier = self.record.diagnostics.take();
+        let converted = convert();
+        (converted, self.record.diagnostics.replace(earlier))
+    }
+
     fn mark_reported(self) {
         self.record.visits.borrow_mut().extend(self.node.map(|node| (std::ptr::from_ref(node), Visit::Reported)));
     }

@@ -8,7 +8,6 @@ use crate::node::Node;
 
 /// Keys, separated by spaces; why they are ignored; and what to do instead.
 const REASONS: &[(&str, &str, &str)] = &[
-    ("build", "the service has an `image`, which is used as it is", "to build it, deploy with --build"),
     ("cache_from cache_to", "the build cache is that of the node that builds", "to share one, use `docker buildx bake`"),
     ("provenance sbom", "rcon attaches no attestations", "use `docker buildx build --provenance=true --sbom=true`"),
     ("no_cache_filter", "the cache is used for all stages or for none", "set `no_cache`"),

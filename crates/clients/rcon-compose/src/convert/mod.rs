@@ -20,7 +20,7 @@ use field::{Field, Record};
 use rcon_proto::v1::{self, DependencyCondition, ServiceField};
 use rcon_types::ContainerName;
 
-use crate::{Building, Diagnostics, Host, IMAGE_LABEL, Project, STACK_LABEL, Service, Stack, load::references, node::Node};
+use crate::{Building, Diagnostics, Host, IMAGE_LABEL, Project, STACK_LABEL, Service, Stack, limits::Budget, load::references, node::Node};
 
 /// The keys of each field that managers can name in a refusal.
 const SETTINGS: &[(ServiceField, &[&str])] = &[
@@ -56,7 +56,7 @@ const SETTINGS: &[(ServiceField, &[&str])] = &[
 impl Project {
     /// The stack called `name`. It is complete only if this has added no errors to `diagnostics`.
     pub fn convert(&self, host: &dyn Host, name: &str, diagnostics: &mut Diagnostics) -> Stack {
-        self.convert_with(host, name, Building::WithoutImage, diagnostics)
+        self.convert_with(host, name, Building::ByPolicy, diagnostics)
     }
 
     /// As [`Project::convert`], with a choice of the services that are built.
@@ -72,15 +72,16 @@ impl Project {
         let levels = services.node().and_then(|services| references::start_levels(services).ok()).unwrap_or_default();
         let entries = services.node().into_iter().flat_map(Node::entries).flat_map(|(_, service)| references::dependencies(service));
         let awaited = entries.filter(|(_, entry)| entry.text_of("condition") == "service_completed_successfully").map(|(name, _)| name);
-        let mut converter =
-            Converter { host, name, root, awaited: awaited.collect(), used: BTreeSet::new(), building, build_secrets: BTreeSet::new() };
+        let (used, build_secrets, budget) = Default::default();
+        let mut converter = Converter { host, name, root, awaited: awaited.collect(), used, building, build_secrets, budget };
         let services = services.entries().map(|(key, service)| converter.service(key, service, levels.get(key).copied().unwrap_or(0)));
         let services: Vec<Service> = services.collect();
         if services.is_empty() {
             root.get("services").error("there is no service to deploy", "add one under `services`, or enable a profile with --profile");
         }
         converter.ignore_unused("volumes");
-        let stack = Stack { name: name.to_owned(), networks: converter.networks(), secrets: converter.secrets(), services };
+        let variables = self.variables.clone();
+        let stack = Stack { name: name.to_owned(), networks: converter.networks(), secrets: converter.secrets(), services, variables };
         stack.check_build_order(diagnostics);
         ignored::warn(&self.root, &record);
         crate::misplaced_routes::warn(&self.root, &stack, diagnostics);
@@ -103,6 +104,7 @@ struct Converter<'a> {
     building: Building,
     /// The keys of the secrets that builds read.
     build_secrets: BTreeSet<&'a str>,
+    budget: Budget,
 }
 
 impl<'a> Converter<'a> {
@@ -133,14 +135,15 @@ impl<'a> Converter<'a> {
         self.password_files(service, &mut spec);
         self.policy(service, &mut spec);
         let platform = spec.task.as_ref().and_then(|task| task.placement.as_ref()?.platforms.first());
-        let build = built_image.map(|image| self.build(service.get("build"), image, platform));
+        let build = built_image.and_then(|image| self.build(service, image, platform));
         // These have had their effect when the files were loaded.
         for key in ["profiles", "env_file", "label_file"] {
             service.get(key).items().for_each(|item| item.entries().for_each(drop));
         }
         let position = |keys: &[&str]| Some(keys.iter().try_fold(service.node()?, |node, key| node.get(key))?.position.clone());
         let settings = SETTINGS.iter().filter_map(|(field, keys)| Some((*field, position(keys)?))).collect();
-        Service { position: service.position.clone(), spec, build, level, settings }
+        let is_kept_on_failure = deploy::is_kept_on_failure(service, &spec);
+        Service { position: service.position.clone(), spec, build, is_kept_on_failure, level, settings }
     }
 
     fn dependencies(&self, service: Field<'a>) -> Vec<v1::ServiceDependency> {

@@ -12,7 +12,7 @@ use rcon_types::{
 };
 
 use super::{Converter, container::check_templates, field::Field, standby};
-use crate::STACK_LABEL;
+use crate::{STACK_LABEL, node::Node};
 
 /// The volumes with `external: true`. All others have the label of the stack.
 pub(super) fn external_volumes(spec: &v1::ServiceSpec) -> Vec<String> {
@@ -63,6 +63,12 @@ impl<'a> Converter<'a> {
         };
         let Some(key) = item.get("source").text().filter(|key| !key.is_empty()) else { return volume };
         let definition = self.definition("volumes", key, item);
+        // Each mount gets a copy of the definition. Once the budget is spent, its size is not computed either.
+        let spent = self.budget.spend(0, item.position);
+        if let Err(problem) = spent.and_then(|()| self.budget.spend(definition.node().map_or(0, Node::size), item.position)) {
+            definition.error(problem.message, "mount the volume less often, or give it fewer labels and options");
+            return volume;
+        }
         volume.name = self.object_name(key, definition);
         if definition.is_present()
             && !volume.name.contains("{{")

@@ -1,6 +1,9 @@
 //! `networks`, `network_mode` and `ports`
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use ipnet::IpNet;
 use rcon_compat::service::ports;
@@ -12,7 +15,10 @@ use rcon_rules::service::words;
 use rcon_types::{ContainerName, Mtu, NetworkName, network_options};
 
 use super::{Converter, field::Field};
-use crate::{Network, limits::MAX_PORTS};
+use crate::{
+    Network,
+    limits::{MAX_ITEMS, MAX_PORTS},
+};
 
 /// The networks that every node has, on which tasks have no names.
 const PREDEFINED: [&str; 3] = ["host", "none", "bridge"];
@@ -142,23 +148,29 @@ pub fn endpoint(service: Field<'_>, networks: &[v1::NetworkAttachment]) -> v1::E
         service.get("ports").ignore("tasks on the network `none` have no ports to publish");
         return endpoint;
     }
+    let (is_on_host, mut seen, mut taken) = (is_on("host"), BTreeSet::new(), BTreeSet::new());
+    let mut expanded = 0;
     for item in service.get("ports").items() {
-        for port in port_range(item) {
-            if is_on("host") && port.mode() == PublishMode::Ingress {
+        let range = port_range(item);
+        expanded += range.len();
+        if expanded > MAX_ITEMS {
+            service.get("ports").error(format!("a service has at most {MAX_PORTS} ports"), "use the network `host` for more");
+            break;
+        }
+        for port in range {
+            if is_on_host && port.mode() == PublishMode::Ingress {
                 item.ignore("the routing mesh does not reach tasks on the network `host`");
                 break;
             }
-            let conflicts = |other: &v1::ServicePort| {
-                port.published != 0 && (other.published, &other.protocol, &other.address) == (port.published, &port.protocol, &port.address)
-            };
-            if endpoint.ports.contains(&port) {
+            let outside = (port.published, port.protocol.clone(), port.address.clone());
+            if !seen.insert((outside.clone(), port.target, port.mode)) {
                 continue;
             }
             if endpoint.ports.len() == MAX_PORTS {
                 service.get("ports").error(format!("a service has at most {MAX_PORTS} ports"), "use the network `host` for more");
                 return endpoint;
             }
-            if endpoint.ports.iter().any(conflicts) {
+            if port.published != 0 && !taken.insert(outside) {
                 let hint = "remove one entry; to replace the ports of an earlier file, write `ports: !override`";
                 item.error(format!("port {}/{} is published twice", port.published, port.protocol), hint);
             } else if mode == Some(EndpointMode::Dnsrr) && port.mode() == PublishMode::Ingress {

@@ -8,7 +8,7 @@ use rcon_proto::{
 };
 
 use super::{Converter, field::Field};
-use crate::{Secret, stack::Source};
+use crate::{Secret, node::Value, stack::Source};
 
 const SECTIONS: [(&str, SecretKind); 2] = [("secrets", SecretKind::Secret), ("configs", SecretKind::Config)];
 
@@ -40,8 +40,9 @@ impl<'a> Converter<'a> {
 
     /// An `auth` that is the key of one of the file's secrets gets that secret's name. Any other is a name in the cluster already.
     pub(super) fn password_files(&mut self, service: Field<'a>, spec: &mut v1::ServiceSpec) {
+        let Some(Value::Map(secrets)) = self.root.peek("secrets").map(|secrets| &secrets.value) else { return };
         for route in spec.routes.iter_mut().filter(|route| !route.auth.is_empty()) {
-            if let Some((key, _)) = self.root.get("secrets").entries().find(|(key, _)| *key == route.auth) {
+            if let Some((key, _)) = secrets.get_key_value(&route.auth) {
                 let definition = self.definition("secrets", key, service);
                 route.auth = self.object_name(key, definition);
             }

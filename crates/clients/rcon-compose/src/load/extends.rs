@@ -68,7 +68,7 @@ impl Loader<'_> {
         let mut root = Node::new(Value::Map(BTreeMap::new()), Position::of_file(&source.name, &scope));
         let text = self.read(&source)?;
         for document in self.documents(&text, &root.position)? {
-            merge(&mut root, document, &[]);
+            self.budget.spend(merge(&mut root, document, &[]), &source.named_at)?;
         }
         Ok(Rc::clone(resolution.files.entry(source.path).or_insert(Rc::new(root))))
     }

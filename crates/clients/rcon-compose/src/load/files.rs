@@ -52,7 +52,7 @@ impl Loader<'_> {
         }
         let (mut variables, host) = (Map::new(), self.host);
         let lookup = |name: &str| outer.variable(host, name);
-        let mut reader = DotenvReader { lookup: &lookup, budget: &mut self.budget, diagnostics: self.diagnostics };
+        let mut reader = DotenvReader { lookup: &lookup, is_for_service: false, budget: &mut self.budget, diagnostics: self.diagnostics };
         for (name, text) in texts {
             reader.read(&text, &Position::of_file(&name, outer), &mut variables)?;
         }

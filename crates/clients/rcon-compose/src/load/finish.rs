@@ -64,8 +64,15 @@ impl Loader<'_> {
         for (name, variable) in service.get_mut("environment").into_iter().flat_map(Node::entries_mut) {
             if variable.is_null() {
                 variable.value = variable.position.scope.variable(self.host, name).map_or(Value::Null, Value::Text);
+                self.diagnostics.variables.record(name, variable.text(), &variable.position);
                 self.budget.spend(variable.size(), &variable.position)?;
             }
+        }
+        let arguments = service.get("build").and_then(|build| build.get("args")).into_iter().flat_map(Node::entries);
+        for (name, Node { position, .. }) in arguments.filter(|(_, argument)| argument.is_null()) {
+            let value = position.scope.variable(self.host, name);
+            self.budget.spend(value.as_ref().map_or(0, String::len), position)?;
+            self.diagnostics.variables.record(name, value.as_deref(), position);
         }
         for (files, key) in [("env_file", "environment"), ("label_file", "labels")] {
             let mut variables = Map::new();
@@ -96,7 +103,7 @@ impl Loader<'_> {
         };
         self.budget.spend(text.len(), position)?;
         let lookup = |name: &str| position.scope.variable(host, name).or_else(|| environment?.get(name)?.text().map(str::to_owned));
-        let mut reader = DotenvReader { lookup: &lookup, budget: &mut self.budget, diagnostics: self.diagnostics };
+        let mut reader = DotenvReader { lookup: &lookup, is_for_service: true, budget: &mut self.budget, diagnostics: self.diagnostics };
         let file = Position::of_file(name, &position.scope);
         match entry.text_of("format") {
             "" => reader.read(&text, &file, variables),

@@ -19,6 +19,7 @@ use crate::{
     node::{Map, Node, Value},
     path,
     problem::Scope,
+    variables::Variables,
     yaml,
 };
 
@@ -47,6 +48,7 @@ pub struct Options {
 /// All files of a project as one document in the long syntax.
 pub struct Project {
     pub(crate) root: Node,
+    pub(crate) variables: Variables,
     /// The files of its secrets, in all profiles.
     pub secret_files: BTreeSet<PathBuf>,
     /// Its files of variables, in all profiles. Some need not exist.
@@ -136,7 +138,7 @@ impl Loader<'_> {
         if self.diagnostics.errors.is_empty() {
             self.finish(&mut root, &options.profiles)?;
         }
-        Ok(Project { root, secret_files, env_files })
+        Ok(Project { root, variables: std::mem::take(&mut self.diagnostics.variables), secret_files, env_files })
     }
 
     /// The last top-level `name` without variables, or else the directory's. The errors of the files are reported later.
@@ -156,7 +158,7 @@ impl Loader<'_> {
             for mut document in self.documents(text, &Position::of_file(&source.name, scope))? {
                 self.apply_includes(&mut document)?;
                 self.apply_extends(&mut document)?;
-                merge(&mut root, document, &[]);
+                self.budget.spend(merge(&mut root, document, &[]), &source.named_at)?;
             }
             self.including.pop();
         }

@@ -10,7 +10,7 @@ pub use scalars::parse_flag;
 
 use crate::{
     Diagnostics, Host, Problem,
-    limits::Budget,
+    limits::{Budget, FILE_BYTES, MAX_ITEMS},
     merge::names_to_map,
     misplaced_routes::with_hint,
     node::{Map, Node, Tag, Value},
@@ -177,6 +177,8 @@ impl Normaliser<'_> {
             let mut entries = match item.text().filter(|_| !self.awaits_interpolation(&item)) {
                 Some(text) => {
                     let entries = short::port_entries(&item, text).map_err(|problem| with_hint(&item, problem));
+                    // A range may have been expanded before it was refused.
+                    self.budget.spend(if entries.is_err() && text.contains('-') { FILE_BYTES } else { 0 }, &item.position)?;
                     self.diagnostics.check(entries).unwrap_or_default()
                 }
                 None => vec![item],
@@ -276,6 +278,9 @@ fn map(node: &mut Node) -> Result<&mut Map, Problem> {
 fn list(node: &mut Node) -> Result<&mut Vec<Node>, Problem> {
     if node.text().is_some() {
         node.value = Value::List(vec![node.derive(node.value.clone())]);
+    }
+    if node.items().len() > MAX_ITEMS {
+        return Err(node.position.problem(format!("a list has at most {MAX_ITEMS} items"), "remove some, or split the service"));
     }
     if let Some(empty) = node.items().iter().find(|item| item.is_null() && item.tag != Tag::Reset) {
         return Err(empty.position.problem("the item is empty", "remove it, or write \"\" for an empty string"));

@@ -1,7 +1,7 @@
-// One stack: its URLs, its problems, its services, its deploys, and when each service was last changed.
+// One stack: its URLs, its problems, its services, its releases, and when each service was last changed.
 
 import { useStream } from "../api.js";
-import { cell, empty, facts, Problems, section, table, urls, usePaged } from "../components.js";
+import { cell, empty, facts, Problems, section, status, table, urls, usePaged } from "../components.js";
 import { ago, image, reported, sentence, UNKNOWN } from "../format.js";
 import { matches, serviceLink, stackOf } from "../model.js";
 import { LINKS } from "../service/settings.js";
@@ -10,6 +10,7 @@ import { Fragment, h } from "../vendor/preact.js";
 import { Services } from "./services.js";
 
 const HEADINGS = ["Changed", "Service", "Image|wide", "Last update"];
+const RELEASE_HEADINGS = ["Release", "Started", "Action", "Author|wide", "Commit|wide", "Created or updated", "Removed", "Verdict"];
 
 /** @param {Service} service */
 function changeRow(service) {
@@ -24,26 +25,30 @@ function changeRow(service) {
   );
 }
 
-/** @param {Deploy["changed"]} services */
+/** @param {Release["changed"]} services */
 function listed({ names, total }) {
   return total > names.length ? `${names.join(", ")} and ${total - names.length} more` : names.join(", ") || UNKNOWN;
 }
 
 /** @param {{ name: string }} props */
-function Deploys({ name }) {
-  const [deploys, setDeploys] = useState(/** @type {Deploy[]} */ ([]));
-  useStream(`/api/stacks/${name}`, { deploys: setDeploys });
-  const rows = deploys.map(({ timeMs, rollback, changed, removed }) =>
+function Releases({ name }) {
+  const [releases, setReleases] = useState(/** @type {Release[]} */ ([]));
+  useStream(`/api/stacks/${name}`, { releases: setReleases });
+  const rows = releases.map(({ number, timeMs, action, author, commit, changed, removed, verdict, reason }) =>
     h(
       "tr",
-      null,
+      { key: number },
+      cell("muted", number),
       cell("muted nowrap", h("time", { title: new Date(timeMs).toString() }, ago(timeMs))),
-      cell("strong", rollback ? "Rollback" : "Deploy"),
+      cell("strong", action),
+      cell("name wide", author || UNKNOWN),
+      cell("mono wide", commit.replace(/^([0-9a-f]{12})[0-9a-f]*/, "$1") || UNKNOWN),
       cell("name", listed(changed)),
       cell("name", listed(removed)),
+      cell("name", status(verdict), reason && h("div", { class: "muted" }, reason)),
     ),
   );
-  return rows.length > 0 ? section("Deploys", null, table(["Started", "Action", "Created or updated", "Removed"], rows)) : null;
+  return rows.length > 0 ? section("Releases", null, table(RELEASE_HEADINGS, rows)) : null;
 }
 
 /** @param {ViewProps & { name: string }} props `name`: as it is in the address. */
@@ -63,7 +68,7 @@ export function StackView(props) {
     h("header", { class: "service-header" }, h("h1", null, `Stack ${stackOf(services[0])}`), facts([["URLs", urls(routes, LINKS)]])),
     own.length > 0 && h(Problems, { problems: own, linked: true }),
     h(Services, { ...props, only: services }),
-    h(Deploys, { name, key: name }),
+    h(Releases, { name, key: name }),
     shown.length > 0 && section("Latest changes", null, table(HEADINGS, shown.map(changeRow), more)),
   );
 }

@@ -12,7 +12,7 @@ use crate::{
     report::Report,
 };
 
-/// The image of a service, and [`v1::ValidatedService::build_nodes`].
+/// The image of a service, and [`v1::PlannedObject::build_nodes`].
 pub type Proposal<'a> = (&'a str, &'a BTreeMap<String, String>);
 
 /// The architectures for which an image is needed, each with the id of a node that may see its sources. That is empty if none is ready.

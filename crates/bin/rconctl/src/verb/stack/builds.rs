@@ -1,16 +1,19 @@
-//! The image builds of a deploy. They are checked first, run before the first write, and their results pin the services.
+//! The image builds of a deploy. A dry run says which are needed, and their results pin the services.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use clap::Args;
 use rcon_build::{architecture, limits::SECRET_BYTES};
-use rcon_compose::{Build, Building, Diagnostics, Plan, Project, Stack, build_order};
+use rcon_compose::{Build, Building, Diagnostics, Project, Stack, build_order};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
 use super::{
     builders::{Builders, Proposal, Target},
-    files::ThisMachine,
+    files::{ThisMachine, report},
 };
 use crate::{
     connect::{Agent, answer},
@@ -23,29 +26,36 @@ use crate::{
             inputs::Inputs,
             tags::differing_bases,
         },
-        service::image::{Image, with_default_tag},
+        service::image::with_default_tag,
     },
 };
 
 /// Which images are built, and where.
 #[derive(Debug, Args)]
 pub struct BuildFlags {
-    /// Also build the services that have both `build` and `image`; those without `image` are always built
+    /// Build every service that has `build`, also if a registry has its `image`
     #[arg(long)]
     build: bool,
     /// Build on this node, instead of the manager that the command talks to. Other architectures are built on nodes of their own
     #[arg(long, value_name = "NODE")]
     build_node: Option<String>,
+    /// Do not use the build cache for the images that are built
+    #[arg(long)]
+    no_cache: bool,
+    /// Ask the registries for newer base images of the images that are built
+    #[arg(long)]
+    pull: bool,
 }
 
 impl BuildFlags {
     /// Which services are built.
     pub const fn building(&self) -> Building {
-        if self.build { Building::All } else { Building::WithoutImage }
+        if self.build { Building::All } else { Building::ByPolicy }
     }
 }
 
 /// The builds of a stack, in the order in which they run. Their images are safe from prunes until this is dropped.
+#[derive(Default)]
 pub struct Builds(Vec<Job>);
 
 struct Job {
@@ -55,6 +65,8 @@ struct Job {
     /// The additional contexts that are services, with the names of their images.
     service_contexts: BTreeMap<String, String>,
     inputs: Inputs,
+    /// Where each service that gets the result may run.
+    build_nodes: Vec<BTreeMap<String, String>>,
     /// One for each architecture.
     built: Vec<Built>,
     /// Of the only image, or of the index of all.
@@ -62,14 +74,41 @@ struct Job {
 }
 
 impl Builds {
-    /// Reads the Dockerfiles, ignore files and secrets of a stack's builds. Services with the same build of the same image share it.
-    pub fn prepare(project: &Project, stack: &Stack, diagnostics: &mut Diagnostics) -> Self {
+    /// Reads the Dockerfiles, ignore files and secrets of the builds that are needed, according to the answer to a dry run.
+    /// Services with the same build of the same image share it.
+    pub fn prepare(project: &Project, stack: &Stack, planned: &[v1::PlannedObject]) -> Result<Self, Report> {
+        let planned = planned.iter().filter(|object| object.kind() == v1::ObjectKind::Service);
+        let planned: BTreeMap<&String, &v1::PlannedObject> = planned.map(|object| (&object.name, object)).collect();
+        let services: Vec<(&str, &v1::PlannedObject)> =
+            stack.services.iter().filter_map(|service| Some((service.image(), *planned.get(&service.spec.name)?))).collect();
+        let missing: Vec<_> = services.iter().filter(|(_, object)| object.needs_build).map(|(image, _)| ImageParts::of(image)).collect();
+        let mut needed = stack.builds();
+        let ssh_keys: Vec<_> = needed.iter().flat_map(|build| build.ssh.values().flatten().cloned()).collect();
+        needed.retain(|build| {
+            build.policy == v1::BuildPolicy::Always || build.tags().iter().any(|tag| missing.contains(&ImageParts::of(tag)))
+        });
+        let mut diagnostics = Diagnostics::default();
+        let mut builds = Self::read(project, &needed, &ssh_keys, &mut diagnostics);
+        report(&mut diagnostics)?;
+        let images: BTreeMap<&str, &String> = services.iter().filter_map(|(name, object)| Some((*name, planned_image(object)?))).collect();
+        for job in &mut builds.0 {
+            job.build_nodes = services.iter().filter(|(image, _)| job.makes(image)).map(|(_, object)| object.build_nodes.clone()).collect();
+            // The context of a service that is not built is the image that it gets. The building node's tag may be older.
+            let contexts = job.service_contexts.iter().filter_map(|(name, image)| Some((name, images.get(image.as_str())?)));
+            job.head.contexts.extend(contexts.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
+        }
+        Ok(builds)
+    }
+
+    fn read(project: &Project, builds: &[&Build], ssh_keys: &[PathBuf], diagnostics: &mut Diagnostics) -> Self {
         let mut prepared: Vec<(&Build, Job)> = Vec::new();
-        let builds = stack.services.iter().filter_map(|service| service.build.as_ref());
-        let ssh_keys: Vec<_> = builds.flat_map(|build| build.ssh.values().flatten().cloned()).collect();
-        // After an error, a context may be no path at all.
-        for build in if diagnostics.errors.is_empty() { stack.builds() } else { Vec::new() } {
+        for &build in builds {
+            let errors = diagnostics.errors.len();
             let mut head = build.head(&ThisMachine, SECRET_BYTES, diagnostics);
+            // After an error, a context may be no path at all.
+            if diagnostics.errors.len() > errors {
+                continue;
+            }
             let mut inputs = match inputs(build, &mut head) {
                 Ok(inputs) => inputs,
                 Err(report) => {
@@ -77,7 +116,7 @@ impl Builds {
                     continue;
                 }
             };
-            inputs.secret_files.extend(project.secret_files.iter().chain(&ssh_keys).cloned());
+            inputs.secret_files.extend(project.secret_files.iter().chain(ssh_keys).cloned());
             inputs.env_files.clone_from(&project.env_files);
             match prepared.iter().find(|(_, other)| head.tags.iter().any(|tag| other.makes(tag))) {
                 None => prepared.push((
@@ -87,6 +126,7 @@ impl Builds {
                         head,
                         service_contexts: build.service_contexts.clone(),
                         inputs,
+                        build_nodes: Vec::new(),
                         built: Vec::new(),
                         digest: None,
                     },
@@ -101,40 +141,17 @@ impl Builds {
         Self(bases_first(prepared, diagnostics))
     }
 
-    /// Whether nothing is built.
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Whether one of the builds makes the image of that name. It is then not looked up, also for a service without `build`.
-    pub fn makes(&self, image: &str) -> bool {
+    /// Whether one of the builds makes the image of that name.
+    fn makes(&self, image: &str) -> bool {
         self.0.iter().any(|job| job.makes(image))
     }
 
-    /// Whether the image of that name is the `service:` context of a build.
-    pub fn is_context(&self, image: &str) -> bool {
-        self.0.iter().any(|job| job.service_contexts.values().any(|context| context == image))
-    }
-
-    /// Gives the contexts of services that are not built the images that those services get. The building node's tag may be older.
-    pub fn pin_contexts(&mut self, images: &[Image]) {
-        for job in &mut self.0 {
-            for (name, image) in &job.service_contexts {
-                let wanted = ImageParts::of(image);
-                if let Some(found) =
-                    images.iter().find(|found| wanted.digest.is_none() && ImageParts::of(&found.reference).has_tag_of(&wanted))
-                {
-                    job.head.contexts.insert(name.clone(), format!("docker-image://{}", found.reference));
-                }
-            }
-        }
-    }
-
-    /// The built image of that name, pinned to its digest.
-    pub fn result(&self, image: &str) -> Option<Image> {
+    /// The built image of that name, pinned to its digest. It is also that of a service without `build`.
+    pub fn result(&self, image: &str) -> Option<v1::ImageSource> {
         let job = self.0.iter().find(|job| job.makes(image))?;
-        let platforms = job.built.iter().map(|built| built.done.platform.clone()).collect();
-        Some(Image { reference: pinned(image, job.digest.as_ref()?), platforms, is_local_build: true, ..Image::default() })
+        let (built, build) = (pinned(image, job.digest.as_ref()?), v1::BuildPolicy::Always.into());
+        let built_platforms = job.built.iter().map(|built| built.done.platform.clone()).collect();
+        Some(v1::ImageSource { build, built, built_platforms, ..Default::default() })
     }
 
     /// What a dry run prints of them.
@@ -142,17 +159,13 @@ impl Builds {
         self.0.iter().map(|job| format!("* image {} (is built; its services are updated if the result differs)\n", job.image)).collect()
     }
 
-    /// Where the services with built images may run, according to a trial plan.
-    pub fn proposals<'a>(&self, stack: &'a Stack, plan: &'a Plan) -> Vec<Proposal<'a>> {
-        let validated = |name: &str| plan.services.iter().find(|step| step.spec.name == name).map(|step| &step.validated);
-        let built = stack.services.iter().filter(|service| self.makes(service.image()));
-        built.filter_map(|service| Some((service.image(), &validated(&service.spec.name)?.build_nodes))).collect()
-    }
-
     /// Runs them one after the other, and stops at the first failure.
-    pub async fn run(&mut self, agent: &Agent, services: &[Proposal<'_>], flags: &BuildFlags, is_quiet: bool) -> Result<(), Report> {
-        let builders = Box::pin(Builders::find(agent, flags.build_node.clone(), services)).await?;
-        for (index, targets) in self.targets(&builders, services)?.into_iter().enumerate() {
+    pub async fn run(&mut self, agent: &Agent, flags: &BuildFlags, is_quiet: bool) -> Result<(), Report> {
+        let services: Vec<Proposal<'_>> = self.0.iter().flat_map(Job::proposals).collect();
+        let builders = Box::pin(Builders::find(agent, flags.build_node.clone(), &services)).await?;
+        for (index, targets) in self.targets(&builders)?.into_iter().enumerate() {
+            self.0[index].head.no_cache |= flags.no_cache;
+            self.0[index].head.pull |= flags.pull;
             for target in &targets {
                 let built = Box::pin(self.build(agent, &self.0[index], target, is_quiet)).await?;
                 self.0[index].built.push(built);
@@ -163,11 +176,11 @@ impl Builds {
     }
 
     /// Where each image is built: for its services, and for the later builds that start from it.
-    fn targets(&self, builders: &Builders, services: &[Proposal<'_>]) -> Result<Vec<Vec<Target>>, Report> {
+    fn targets(&self, builders: &Builders) -> Result<Vec<Vec<Target>>, Report> {
         let mut later: Vec<(BTreeSet<String>, Vec<Target>)> = Vec::new();
         for job in self.0.iter().rev() {
-            let users = services.iter().filter(|(image, _)| job.makes(image));
-            let mut wanted = builders.merge(&job.head.platform, users)?;
+            let users = job.proposals();
+            let mut wanted = builders.merge(&job.head.platform, users.iter())?;
             let derived = later.iter().filter(|(needed, _)| needed.iter().any(|image| job.makes(image)));
             for target in derived.flat_map(|(_, targets)| targets) {
                 wanted.add(&target.architecture, target.node.as_deref().unwrap_or_default());
@@ -187,11 +200,9 @@ impl Builds {
         let inputs = job.inputs.try_clone().ok_or_else(|| invalid(format!("the context of `{}` is not a directory", job.image)))?;
         let mut head = v1::BuildHead { hold_image: true, ..job.head.clone() };
         // By digest: the tag may be another image at a registry.
-        let contexts = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
+        let contexts = job.service_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.built)));
         head.contexts.extend(contexts.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
-        if !target.architecture.is_empty() {
-            self.pin_bases(&inputs, &mut head);
-        }
+        self.pin_bases(&inputs, &mut head);
         let suffix = if target.architecture.is_empty() { String::new() } else { format!(" for {}", target.architecture) };
         line(format_args!("Building image {}{suffix}", job.image))?;
         let bases = inputs.base_images(&head).into_iter().filter(|image| !self.makes(image)).collect();
@@ -212,13 +223,13 @@ impl Builds {
         Ok(built)
     }
 
-    /// Names the base images that the stack has built by their digests. They may have been built on another node than `head` will be,
-    /// whose tags are then outdated.
+    /// Names the base images that the stack has built by their digests. On the building node, their tags may be outdated or
+    /// those of another stack's build.
     fn pin_bases(&self, inputs: &Inputs, head: &mut v1::BuildHead) {
         for base in inputs.base_images(head) {
             let is_replaced = head.contexts.keys().any(|name| ImageParts::of(name) == ImageParts::of(&base));
             if let Some(built) = self.result(&base).filter(|_| !is_replaced) {
-                head.contexts.insert(base, format!("docker-image://{}", built.reference));
+                head.contexts.insert(base, format!("docker-image://{}", built.built));
             }
         }
     }
@@ -227,6 +238,12 @@ impl Builds {
 fn limit_to(platform: &str) -> String {
     let architecture = architecture(platform).unwrap_or_default();
     format!("to build and run it on one architecture only, give the service the constraint `node.platform.arch=={architecture}`")
+}
+
+/// The image that a service gets without a build, unless it needs one.
+fn planned_image(object: &v1::PlannedObject) -> Option<&String> {
+    let spec = object.spec.as_ref().or(object.current_spec.as_ref()).filter(|_| !object.needs_build)?;
+    Some(&spec.task.as_ref()?.container.as_ref()?.image)
 }
 
 fn pinned(image: &str, digest: &str) -> String {
@@ -243,6 +260,10 @@ impl Job {
         let index = Box::pin(answer(agent.images().create_index(v1::CreateIndexRequest { images }))).await;
         let what = format!("could not copy the builds of `{}` to the manager; the stack was not changed", self.image);
         Ok(index.map_err(|report| report.failure().clone().during(what))?.digest)
+    }
+
+    fn proposals(&self) -> Vec<Proposal<'_>> {
+        self.build_nodes.iter().map(|nodes| (self.image.as_str(), nodes)).collect()
     }
 
     fn needed_images(&self) -> BTreeSet<String> {

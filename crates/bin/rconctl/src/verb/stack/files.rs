@@ -34,6 +34,11 @@ pub struct FileFlags {
 }
 
 impl FileFlags {
+    /// That of the first file.
+    pub fn directory(&self) -> PathBuf {
+        Path::new(".").join(self.compose_file.first().and_then(|file| file.parent()).unwrap_or(Path::new("")))
+    }
+
     /// Loads the project, and prints its warnings and errors.
     pub fn load(&self, name: Option<&str>, skip_interpolation: bool) -> Result<Project, Report> {
         let options = Options {

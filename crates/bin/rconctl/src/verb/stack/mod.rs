@@ -1,18 +1,19 @@
-//! `rconctl stack`: the services, networks, secrets and configs of Compose files, which a label keeps together.
+//! `rconctl stack`: the services, networks, secrets and configs of Compose files, and their releases.
 
-mod apply;
 mod builders;
 mod builds;
 mod config;
 mod deploy;
 mod files;
-mod images;
+mod history;
 mod logs;
 mod ls;
 mod ps;
+mod release;
 mod rm;
 mod rollback;
 mod services;
+mod source;
 pub mod wait;
 
 use clap::Subcommand;
@@ -34,8 +35,10 @@ pub enum Stack {
     /// Create or update a stack from Compose files
     #[command(alias = "up")]
     Deploy(deploy::Args),
-    /// Return the services of a stack to the previous deploy
+    /// Return the services of a stack to an earlier release
     Rollback(rollback::Args),
+    /// List the releases of a stack
+    History(history::Args),
     /// List stacks
     #[command(alias = "list")]
     Ls(ls::Args),
@@ -58,6 +61,7 @@ impl Stack {
         match self {
             Self::Deploy(args) => Box::pin(deploy::run(args, agent)).await,
             Self::Rollback(args) => Box::pin(rollback::run(args, agent)).await,
+            Self::History(args) => Box::pin(history::run(args, agent)).await,
             Self::Ls(args) => Box::pin(ls::run(args, agent)).await,
             Self::Ps(args) => Box::pin(ps::run(args, agent)).await,
             Self::Services(args) => Box::pin(services::run(args, agent)).await,
@@ -89,13 +93,19 @@ async fn existing_services(agent: &Agent, stack: &str) -> Result<Vec<v1::Service
     let services = client::list(agent, vec![label_filter(stack)]).await?;
     if services.is_empty() {
         let failure = Failure::new(FailureKind::NotFound, format!("nothing found in stack: {stack}"));
-        return Err(failure.hint(missing_stack_hint(agent, stack).await).into());
+        return Err(with_namesake(agent, stack, failure.hint("`rconctl stack ls` lists the stacks").into()).await);
     }
     Ok(services)
 }
 
-async fn missing_stack_hint(agent: &Agent, stack: &str) -> String {
+/// Gives the error for a stack that does not exist another hint, if a service has its name.
+async fn with_namesake(agent: &Agent, stack: &str, report: Report) -> Report {
+    if report.kind() != FailureKind::NotFound {
+        return report;
+    }
     let verb = habits::typed_verb();
-    let namesake = namesake::of_stack(agent, stack, verb.trim_start_matches("stack ")).await;
-    namesake.unwrap_or_else(|| "`rconctl stack ls` lists the stacks".to_owned())
+    match Box::pin(namesake::of_stack(agent, stack, verb.trim_start_matches("stack "))).await {
+        Some(hint) => report.with_hint(hint),
+        None => report,
+    }
 }

@@ -1,0 +1,176 @@
+//! What `stack deploy` and `stack rollback` share: the call that commits a release, its output, and the wait for its verdict.
+
+use std::{error::Error, iter::successors, time::Duration};
+
+use clap::Args;
+use rcon_compose::{noun, refusal};
+use rcon_proto::v1::{self, ObjectAction, ObjectKind};
+use rcon_rpc::{
+    ConnectError,
+    tonic::{Response, Status, Streaming},
+};
+use rcon_rules::text::{id_text, printable};
+use rcon_types::{Failure, FailureKind, id::ServiceKind};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    connect::Agent,
+    output::{line, warnings},
+    report::{Outcome, Report},
+    verb::service::{Unprotect, wait::until_released},
+};
+
+/// How long an interrupted call is repeated.
+const MAX_OUTAGE: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How a release is made and awaited.
+#[derive(Debug, Args)]
+pub struct ReleaseFlags {
+    /// Check everything and show what would change, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not wait for a running job, and end it if it changes
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    unprotect: Unprotect,
+    /// Return when the release is stored, instead of waiting until it serves
+    #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    detach: Option<bool>,
+    /// Suppress progress output
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
+impl ReleaseFlags {
+    /// Without a ticket and a source.
+    pub fn options(&self, stack: &str) -> v1::ReleaseOptions {
+        let unprotect = self.unprotect.unprotect.clone();
+        v1::ReleaseOptions { stack: stack.to_owned(), dry_run: self.dry_run, force: self.force, unprotect, ..Default::default() }
+    }
+
+    /// Waits for the verdict of a stored release, unless the command detaches.
+    pub async fn finish(&self, agent: &Agent, stack: &str, release: u64) -> Outcome {
+        if self.detach == Some(true) {
+            return line(format!("Release {release} of stack {stack} is stored"));
+        }
+        Box::pin(until_released(agent, stack, release, self.quiet)).await
+    }
+}
+
+/// The updates of a call, merged.
+#[derive(Default)]
+pub struct Answer {
+    pub objects: Vec<v1::PlannedObject>,
+    pub warnings: Vec<String>,
+    pub release: u64,
+    pub restored: u64,
+    pub is_unchanged: bool,
+    pub error: Option<Report>,
+    /// Whether the managers have refused an object. Its `failure` may have been printed and removed since.
+    pub is_refused: bool,
+}
+
+/// Makes a call. After a lost connection or leader it repeats it with its ticket, with which a release is committed at most once.
+pub async fn call<F>(mut options: v1::ReleaseOptions, send: impl Fn(v1::ReleaseOptions) -> F) -> Answer
+where
+    F: Future<Output = Result<Response<Streaming<v1::DeployUpdate>>, Status>>,
+{
+    let (mut outage, mut is_in_doubt, mut waiting) = (None::<Instant>, false, String::new());
+    loop {
+        let mut answer = Answer::default();
+        let attempt = async {
+            let mut updates = Box::pin(send(options.clone())).await?.into_inner();
+            while let Some(update) = updates.message().await? {
+                is_in_doubt |= update.ticket != 0;
+                options.ticket = options.ticket.max(update.ticket);
+                if !update.waiting.is_empty() {
+                    outage = None;
+                    show_waiting(&update.waiting, &mut waiting);
+                }
+                answer.add(update);
+            }
+            if options.dry_run || answer.release != 0 { Ok(()) } else { Err(Status::unavailable("the manager's answer is incomplete")) }
+        };
+        let Err(status) = Box::pin(attempt).await else { return answer };
+        let is_from_manager = !status.details().is_empty();
+        let was_sent = !successors(status.source(), |&error| error.source()).any(|error| error.is::<ConnectError>());
+        let report = Report::from(status);
+        let is_lost = matches!(report.kind(), FailureKind::Unavailable | FailureKind::DeadlineExceeded);
+        // A manager that lists the objects has decided.
+        if options.dry_run || !is_lost || answer.is_refused || (is_from_manager && !answer.objects.is_empty()) {
+            return Answer { error: Some(report), ..answer };
+        }
+        is_in_doubt |= was_sent && !is_from_manager;
+        if options.ticket == 0 || outage.get_or_insert_with(Instant::now).elapsed() > MAX_OUTAGE {
+            let error = if is_in_doubt { unknown_outcome(&options.stack, &report) } else { report };
+            return Answer { error: Some(error), ..Answer::default() };
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn unknown_outcome(stack: &str, report: &Report) -> Report {
+    let failure = report.failure().clone().during(format!("it is unknown whether stack {stack} has the new release"));
+    let hints = failure.hint.clone().into_iter().chain([format!("`rconctl stack history {stack}` shows whether it was stored")]);
+    failure.hint(hints.collect::<Vec<_>>().join("; ")).into()
+}
+
+/// Prints what a call waits for, unless that is what was `shown` last.
+fn show_waiting(text: &str, shown: &mut String) {
+    if !text.is_empty() && text != shown.as_str() {
+        eprintln!("{}", printable(text));
+        text.clone_into(shown);
+    }
+}
+
+impl Answer {
+    fn add(&mut self, update: v1::DeployUpdate) {
+        self.is_refused |= update.objects.iter().any(|object| object.failure.is_some());
+        self.objects.extend(update.objects);
+        self.warnings.extend(update.warnings);
+        self.release = self.release.max(update.release);
+        self.restored = self.restored.max(update.restored);
+        self.is_unchanged |= update.is_unchanged;
+    }
+
+    /// Prints the warnings and the refusals of objects.
+    pub fn show_problems(&self) {
+        warnings(&self.warnings);
+        self.objects.iter().for_each(show_problems);
+    }
+
+    /// Fails as the call has.
+    pub fn check(&mut self) -> Result<(), Report> {
+        self.error.take().map_or(Ok(()), Err)
+    }
+}
+
+/// Prints the warnings and the refusal of an object.
+pub fn show_problems(object: &v1::PlannedObject) {
+    let named = |text: &String| {
+        if text.contains(&object.name) { text.clone() } else { format!("{} {}: {text}", noun(object.kind()), object.name) }
+    };
+    warnings(&object.warnings.iter().map(named).collect::<Vec<_>>());
+    if let Some(failure) = object.failure.clone().map(refusal) {
+        Report::from(Failure { message: named(&failure.message), ..failure }).print();
+    }
+}
+
+/// The line for what has happened to an object.
+pub fn step(object: &v1::PlannedObject) -> String {
+    let (kind, name) = (noun(object.kind()), printable(&object.name));
+    match object.action() {
+        ObjectAction::Unchanged => format!("Service {name} is up to date"),
+        ObjectAction::Create => format!("Creating {kind} {name}"),
+        ObjectAction::Update if object.kind() == ObjectKind::Service => {
+            format!("Updating service {name} (id: {})", id_text::<ServiceKind>(&object.service_id))
+        }
+        ObjectAction::Update => format!("Updating {kind} {name}"),
+        ObjectAction::Remove => format!("Removing {kind} {name}"),
+        ObjectAction::Encrypt => format!("Encrypting network {name}"),
+        ObjectAction::KeepPlain => format!("Keeping network {name} plain"),
+    }
+}
