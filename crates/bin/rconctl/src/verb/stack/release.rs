@@ -7,11 +7,12 @@ use rcon_compose::{noun, refusal};
 use rcon_proto::v1::{self, ObjectAction, ObjectKind};
 use rcon_rpc::{
     ConnectError,
+    limits::BATCH_TIMEOUT,
     tonic::{Response, Status, Streaming},
 };
 use rcon_rules::text::{id_text, printable};
 use rcon_types::{Failure, FailureKind, id::ServiceKind};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     connect::Agent,
@@ -83,7 +84,8 @@ where
         let mut answer = Answer::default();
         let attempt = async {
             let mut updates = Box::pin(send(options.clone())).await?.into_inner();
-            while let Some(update) = updates.message().await? {
+            // A manager that is busy sends empty updates.
+            while let Some(update) = timeout(BATCH_TIMEOUT, updates.message()).await.map_err(|_| Status::deadline_exceeded(""))?? {
                 is_in_doubt |= update.ticket != 0;
                 options.ticket = options.ticket.max(update.ticket);
                 if !update.waiting.is_empty() {
@@ -99,8 +101,7 @@ where
         let was_sent = !successors(status.source(), |&error| error.source()).any(|error| error.is::<ConnectError>());
         let report = Report::from(status);
         let is_lost = matches!(report.kind(), FailureKind::Unavailable | FailureKind::DeadlineExceeded);
-        // A manager that lists the objects has decided.
-        if options.dry_run || !is_lost || answer.is_refused || (is_from_manager && !answer.objects.is_empty()) {
+        if options.dry_run || !is_lost || answer.is_refused {
             return Answer { error: Some(report), ..answer };
         }
         is_in_doubt |= was_sent && !is_from_manager;
@@ -120,8 +121,8 @@ fn unknown_outcome(stack: &str, report: &Report) -> Report {
 
 /// Prints what a call waits for, unless that is what was `shown` last.
 fn show_waiting(text: &str, shown: &mut String) {
-    if !text.is_empty() && text != shown.as_str() {
-        eprintln!("{}", printable(text));
+    if text != shown.as_str() {
+        eprintln!("Waiting for {}", printable(text));
         text.clone_into(shown);
     }
 }
@@ -165,6 +166,10 @@ pub fn step(object: &v1::PlannedObject) -> String {
     match object.action() {
         ObjectAction::Unchanged => format!("Service {name} is up to date"),
         ObjectAction::Create => format!("Creating {kind} {name}"),
+        // A service outside the stack.
+        ObjectAction::Update if object.kind() == ObjectKind::Service && object.service_id.is_empty() => {
+            format!("Updating service {name}, which {}", printable(&object.detail))
+        }
         ObjectAction::Update if object.kind() == ObjectKind::Service => {
             format!("Updating service {name} (id: {})", id_text::<ServiceKind>(&object.service_id))
         }
