@@ -23,7 +23,7 @@ impl Variables {
         }
     }
 
-    /// Those that have a value wherever they are used. With one that only an included project sets, the same files would be refused next time.
+    /// Those that have a value wherever they are used. A name in both lists would get the same files refused next time.
     pub fn with_value(&self) -> Vec<String> {
         self.set.iter().filter(|name| !self.unset.contains_key(*name)).cloned().collect()
     }

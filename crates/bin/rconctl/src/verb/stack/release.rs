@@ -37,8 +37,8 @@ pub struct ReleaseFlags {
     #[command(flatten)]
     unprotect: Unprotect,
     /// Return when the release is stored, instead of waiting until it serves
-    #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true", value_parser = clap::builder::BoolishValueParser::new())]
     detach: Option<bool>,
     /// Suppress progress output
     #[arg(short, long)]
