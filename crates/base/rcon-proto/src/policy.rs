@@ -53,6 +53,14 @@ pub fn normalise(policy: Option<v1::NetworkPolicy>) -> Result<Option<v1::Network
     Ok(write(&Policy { allow_from, allow_to: check_list("--allow-to", policy.allow_to)?, mode }))
 }
 
+impl v1::ServiceSpec {
+    /// The networks of its tasks.
+    #[must_use]
+    pub fn networks(&self) -> &[v1::NetworkAttachment] {
+        self.task.as_ref().and_then(|task| task.container.as_ref()).map_or(&[], |container| &container.networks)
+    }
+}
+
 /// Whether members of this network that have no `allow_from` accept nothing.
 #[must_use]
 pub fn denies_by_default(spec: &v1::NetworkSpec) -> bool {

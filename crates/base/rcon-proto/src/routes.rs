@@ -62,6 +62,12 @@ impl v1::Route {
         !self.redirect.is_empty()
     }
 
+    /// Whether it has `allow` or `auth`.
+    #[must_use]
+    pub fn is_protected(&self) -> bool {
+        !self.allow.is_empty() || !self.auth.is_empty()
+    }
+
     /// Whether its host stands for any first label.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {

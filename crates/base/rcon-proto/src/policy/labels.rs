@@ -1,6 +1,6 @@
-//! The labels that stand for a policy in Docker's formats. They are never stored as labels.
+//! The labels that stand for a policy in Docker's formats. They are never stored as labels, except for [`UNPROTECT`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_types::{
     Failure, FailureKind,
@@ -16,6 +16,8 @@ pub const ALLOW_FROM: &str = "rcon.allow-from";
 pub const ALLOW_TO: &str = "rcon.allow-to";
 /// `enforce` or `audit`.
 pub const MODE: &str = "rcon.policy-mode";
+/// The values of `--unprotect` for files and Docker's clients, separated by white space, `,` or `;`.
+pub const UNPROTECT: &str = "rcon.unprotect";
 
 type Labels = BTreeMap<String, String>;
 
@@ -66,6 +68,17 @@ pub fn take_of_service(spec: &mut v1::ServiceSpec) -> Result<(), Failure> {
         return Err(Failure::new(FailureKind::InvalidArgument, message).hint(hint));
     }
     take(&mut spec.labels, &mut spec.policy)
+}
+
+/// The names that a change adds to the label [`UNPROTECT`]. Only they count, so a label that stays in a file ends no later protection.
+#[must_use]
+pub fn newly_unprotected<'a>(before: Option<&Labels>, after: &'a Labels) -> Vec<&'a str> {
+    fn names(labels: &Labels) -> impl Iterator<Item = &str> {
+        let label = labels.get(UNPROTECT).map_or("", String::as_str);
+        label.split(|c: char| c == ',' || c == ';' || c.is_whitespace()).filter(|name| !name.is_empty())
+    }
+    let old: BTreeSet<&str> = before.into_iter().flat_map(names).collect();
+    names(after).filter(|name| !old.contains(name)).collect()
 }
 
 /// Whether a key is one of the three labels, or a likely misspelling. Other keys, such as `rcon.policy-owner`, are the user's.

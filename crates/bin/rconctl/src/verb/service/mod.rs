@@ -16,11 +16,13 @@ mod scale;
 mod spec;
 pub mod state;
 pub mod target;
+mod unprotect;
 mod update;
 pub mod wait;
 
 use clap::Subcommand;
 
+pub use self::unprotect::{Unprotect, named_protection};
 use crate::{connect::Agent, report::Outcome};
 
 /// The verbs of `rconctl service`.
