@@ -4,6 +4,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use rcon_proto::{
     policy::{labels, read},
+    routes::{self, ROUTES_LABEL},
     v1,
 };
 use serde_json::{Value, json};
@@ -45,12 +46,25 @@ pub fn down_warning(nodes: &v1::AwaitPolicyResponse) -> Option<String> {
     names(&nodes.down_nodes).map(|names| format!("tasks on nodes that are down keep their earlier allow lists until those return: {names}"))
 }
 
-/// A warning for each list that `before` has and `after` lacks.
-#[must_use]
-pub fn dropped_lists(before: &v1::ServiceSpec, after: &v1::ServiceSpec) -> Vec<String> {
-    let (old, new) = (labels::of(before.policy.as_ref()), labels::of(after.policy.as_ref()));
-    let dropped = [labels::ALLOW_FROM, labels::ALLOW_TO].into_iter().filter(|label| old.contains_key(*label) && !new.contains_key(*label));
-    dropped.map(|label| format!("service {} no longer has the label {label}, so that allow list is removed", after.name)).collect()
+/// Adds the labels for the routes and allow lists of `current` that an update from a Docker client does not mention, since its file may
+/// be unable to. A list is not kept if the update adds the service to the label `rcon.unprotect`. Returns a warning for each.
+pub fn keep_unmentioned(sent: &mut BTreeMap<String, String>, current: &v1::ServiceSpec) -> Vec<String> {
+    let (name, mut warnings) = (&current.name, Vec::new());
+    if !current.routes.is_empty() && !sent.contains_key(ROUTES_LABEL) {
+        sent.insert(ROUTES_LABEL.to_owned(), routes::label(&current.routes));
+        warnings.push(format!("service {name} keeps its routes; to remove them, give the label {ROUTES_LABEL} an empty value"));
+    }
+    let is_named = labels::newly_unprotected(Some(&current.labels), sent).contains(&name.as_str());
+    let has_list = [labels::ALLOW_FROM, labels::ALLOW_TO].into_iter().any(|label| sent.contains_key(label));
+    for (label, value) in labels::of(current.policy.as_ref()) {
+        // Lists that are sent without a mode are enforced.
+        if is_named || sent.contains_key(&label) || (label == labels::MODE && has_list) {
+            continue;
+        }
+        warnings.push(format!("service {name} keeps {label}; to remove it, also add the label {}={name}", labels::UNPROTECT));
+        sent.insert(label, value);
+    }
+    warnings
 }
 
 fn names(nodes: &[String]) -> Option<String> {

@@ -2,14 +2,16 @@
 
 use std::time::SystemTime;
 
+use rcon_planner::protection;
 use rcon_proto::{
     convert,
     v1::{self, ServiceChange, op::Op},
 };
-use rcon_state::{ObjectKey, State};
+use rcon_state::{ObjectKey, State, limits::MAX_OPERATIONS};
 use rcon_types::{Failure, FailureKind, ServiceId, registry::ImageParts};
 
 use super::{
+    Preview, rules,
     spec::{check_runnable, normalise},
     views,
 };
@@ -23,103 +25,133 @@ use crate::{
 
 pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -> Result<v1::ServiceView, Failure> {
     let id: ServiceId = random::id().map_err(RandomError::failure)?;
-    let mut asked = request.spec.unwrap_or_default();
+    let v1::CreateServiceRequest { spec, login, image, lookup_login, unprotect } = request;
+    let mut asked = spec.unwrap_or_default();
     if asked.name.is_empty() {
         asked.name = format!("service-{}", id.short());
     }
-    let decide = |state: &State| {
+    let decide = |state: &State, asked: &v1::ServiceSpec| -> Result<Option<Change>, Failure> {
         let spec = normalise(state, asked.clone())?;
         let status = rcon_planner::status_after(None, &spec, ServiceChange::Create, milliseconds(SystemTime::now()));
-        let relies_on = secret_keys(&spec);
-        let login = login_op(state, id, Some(&spec), request.login.as_ref());
-        let service = v1::Service { id: convert::id_bytes(id), spec: Some(spec), status: Some(status), ..v1::Service::default() };
-        Ok(Some(Change { ops: [Op::CreateService(service)].into_iter().chain(login).collect(), relies_on }))
+        let service = v1::Service { id: convert::id_bytes(id), spec: Some(spec.clone()), status: Some(status), ..v1::Service::default() };
+        let ops = [Op::CreateService(service)].into_iter().chain(login_op(state, id, Some(&spec), login.as_ref())).collect();
+        checked(state, ops, &[(None, Some(&spec))], &unprotect).map(Some)
     };
-    shared.replica.change(decide).await?;
+    let warnings = Box::pin(pin(shared, &mut asked, image, lookup_login.as_ref().or(login.as_ref()), &decide)).await?;
+    shared.replica.change(|state| decide(state, &asked)).await?;
     tracing::info!(service = %id, name = asked.name, "a service was created");
-    with_warnings(&shared.replica.state(), None, id)
+    let mut view = with_warnings(&shared.replica.state(), None, id)?;
+    view.warnings.extend(warnings);
+    Ok(view)
 }
 
 pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -> Result<v1::ServiceView, Failure> {
-    let options = Options { login: request.login, keep_previous_spec: request.keep_previous_spec };
-    change(shared, &request.service, ServiceChange::Update, options, |state, service| {
-        version::require("service", request.spec_version, service.spec_version)?;
-        let mut spec = normalise(state, request.spec.clone().unwrap_or_default())?;
+    let v1::UpdateServiceRequest { service: reference, spec_version, spec, login, skip_unchanged, image, lookup_login, unprotect } =
+        request;
+    let decide = |state: &State, asked: &v1::ServiceSpec| -> Result<Option<Change>, Failure> {
+        let (id, service) = changeable(state, &reference)?;
+        version::require("service", spec_version, service.spec_version)?;
+        let mut spec = normalise(state, asked.clone())?;
         // A client that passes the stored JSON through while it changes other fields has made it outdated.
         if service.spec.as_ref().is_some_and(|current| current.docker_spec == spec.docker_spec && *current != spec) {
             spec.docker_spec.clear();
         }
-        Ok(Some(spec).filter(|spec| !request.skip_unchanged || service.spec.as_ref() != Some(spec)))
-    })
-    .await
+        let login = login_op(state, id, Some(&spec), login.as_ref());
+        if skip_unchanged && service.spec.as_ref() == Some(&spec) {
+            return Ok(login.map(|op| Change::new(vec![op])));
+        }
+        if force_update(Some(&spec)) <= force_update(service.spec.as_ref()) {
+            spare_running_job(state, id, &spec)?;
+        }
+        let ops = [update_op(service, &spec, ServiceChange::Update)].into_iter().chain(login).collect();
+        checked(state, ops, &[(service.spec.as_ref(), Some(&spec))], &unprotect).map(Some)
+    };
+    let mut asked = spec.unwrap_or_default();
+    let warnings = Box::pin(pin(shared, &mut asked, image, lookup_login.as_ref().or(login.as_ref()), &decide)).await?;
+    let mut view = change(shared, &reference, ServiceChange::Update, |state| decide(state, &asked)).await?;
+    view.warnings.extend(warnings);
+    Ok(view)
 }
 
-pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
-    change(shared, reference, ServiceChange::Rollback, Options::default(), |state, service| {
-        service.previous_spec.iter().try_for_each(|spec| check_runnable(state, spec))?;
-        service.previous_spec.clone().map(Some).ok_or_else(|| {
+pub(super) async fn roll_back(shared: &Shared, request: v1::ServiceChangeRequest) -> Result<v1::ServiceView, Failure> {
+    let reference = &request.service;
+    change(shared, reference, ServiceChange::Rollback, |state| {
+        let (id, service) = changeable(state, reference)?;
+        let spec = service.previous_spec.as_ref().ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, format!("service `{reference}` has no previous specification"))
                 .hint("it was never updated, or its last update was rolled back automatically")
-        })
+        })?;
+        check_runnable(state, spec)?;
+        spare_running_job(state, id, spec)?;
+        let ops = vec![update_op(service, spec, ServiceChange::Rollback)];
+        checked(state, ops, &[(service.spec.as_ref(), Some(spec))], &request.unprotect).map(Some)
     })
     .await
 }
 
 pub(super) async fn rebalance(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
-    change(shared, reference, ServiceChange::Rebalance, Options::default(), |_, service| {
-        service.spec.clone().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).map(Some).ok_or_else(|| {
+    change(shared, reference, ServiceChange::Rebalance, |state| {
+        let (_, service) = changeable(state, reference)?;
+        let spec = service.spec.as_ref().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).ok_or_else(|| {
             Failure::new(
                 FailureKind::FailedPrecondition,
                 format!("service `{reference}` cannot be rebalanced: it is not in replicated mode"),
             )
-        })
+        })?;
+        Ok(Some(Change { ops: vec![update_op(service, spec, ServiceChange::Rebalance)], relies_on: secret_keys(spec) }))
     })
     .await
 }
 
-pub(super) async fn remove(shared: &Shared, reference: &str) -> Result<v1::RemoveServiceResponse, Failure> {
-    let before = shared.replica.state().service_by_reference(reference).ok().and_then(|(id, service)| Some((id, service.spec.clone()?)));
-    let decide = |state: &State| Ok(Some(Change::new(vec![Op::RemoveService(state.service_by_reference(reference)?.1.id.clone())])));
+pub(super) async fn remove(shared: &Shared, request: v1::ServiceChangeRequest) -> Result<v1::RemoveServiceResponse, Failure> {
+    let decide = |state: &State| -> Result<Option<Change>, Failure> {
+        let (_, service) = state.service_by_reference(&request.service)?;
+        let heirs =
+            service.spec.as_ref().filter(|_| request.passes_protection).map(|spec| protection::heirs(state, spec)).unwrap_or_default();
+        let (mut ops, mut specs) = (vec![Op::RemoveService(service.id.clone())], vec![(service.spec.as_ref(), None)]);
+        for spec in &heirs {
+            let Some(heir) = state.service_by_name(&spec.name).and_then(|id| state.service(id)) else { continue };
+            ops.push(update_op(heir, spec, ServiceChange::Update));
+            specs.push((heir.spec.as_ref(), Some(spec)));
+        }
+        checked(state, ops, &specs, &request.unprotect).map(Some)
+    };
     shared.replica.change(decide).await?;
-    tracing::info!(service = reference, "a service was removed");
-    let warnings = before.map(|(id, spec)| rcon_planner::route_fallback_warnings(&shared.replica.state(), id, &spec)).unwrap_or_default();
-    Ok(v1::RemoveServiceResponse { warnings })
+    tracing::info!(service = request.service, "a service was removed");
+    Ok(v1::RemoveServiceResponse {})
 }
 
-/// What only an update has beside its specification.
-#[derive(Default)]
-struct Options {
-    login: Option<v1::RegistryLogin>,
-    keep_previous_spec: bool,
+/// Pins the image of `asked` if the request has a `source`, and secures it unless `decide` refuses the change. Returns warnings.
+async fn pin(
+    shared: &Shared,
+    asked: &mut v1::ServiceSpec,
+    source: Option<v1::ImageSource>,
+    login: Option<&v1::RegistryLogin>,
+    decide: &impl Fn(&State, &v1::ServiceSpec) -> Result<Option<Change>, Failure>,
+) -> Result<Vec<String>, Failure> {
+    if source.is_none() {
+        return Ok(Vec::new());
+    }
+    let (state, logins) = (shared.replica.read().await?, Vec::from_iter(login.cloned()));
+    let mut desired = [v1::DesiredService { spec: Some(std::mem::take(asked)), image: source, ..Default::default() }];
+    let pinned = crate::images::pin(shared, &state, &mut desired, &logins).await.pop().transpose()?;
+    *asked = desired[0].spec.take().unwrap_or_default();
+    if pinned.as_ref().is_some_and(|pinned| pinned.needs_build) {
+        return Err(Failure::new(FailureKind::InvalidArgument, "the image has to be built").hint("build it first, and send it as `built`"));
+    }
+    decide(&state, asked)?;
+    let mut warnings = pinned.map(|pinned| pinned.warnings).unwrap_or_default();
+    warnings.extend(crate::images::secure(shared, &state, &[&*asked]).await?);
+    Ok(warnings)
 }
 
-/// Makes the specification that `next` returns the current one. Where it returns none, the specification stays.
+/// Writes what `decide` returns for an existing service.
 async fn change(
     shared: &Shared,
     reference: &str,
     kind: ServiceChange,
-    Options { login, keep_previous_spec }: Options,
-    next: impl Fn(&State, &v1::Service) -> Result<Option<v1::ServiceSpec>, Failure>,
+    decide: impl FnMut(&State) -> Result<Option<Change>, Failure>,
 ) -> Result<v1::ServiceView, Failure> {
-    let decide = |state: &State| {
-        let (id, service) = state.service_by_reference(reference)?;
-        let spec = next(state, service)?;
-        let login = login_op(state, id, spec.as_ref().or(service.spec.as_ref()), login.as_ref());
-        let Some(spec) = spec else {
-            let ops: Vec<Op> = login.into_iter().chain(super::rolled_back::dismiss(service)).collect();
-            return Ok((!ops.is_empty()).then(|| Change::new(ops)));
-        };
-        let relies_on = secret_keys(&spec);
-        let update = v1::UpdateService {
-            service_id: service.id.clone(),
-            spec_version: service.spec_version,
-            change: kind.into(),
-            status: Some(rcon_planner::status_after(Some(service), &spec, kind, milliseconds(SystemTime::now()))),
-            spec: (kind == ServiceChange::Update).then_some(spec),
-            keep_previous_spec,
-        };
-        Ok(Some(Change { ops: [Op::UpdateService(update)].into_iter().chain(login).collect(), relies_on }))
-    };
     let changed = shared.replica.change(decide).await?;
     let (id, before) = changed.before.service_by_reference(reference)?;
     if changed.applied.is_some() {
@@ -128,23 +160,76 @@ async fn change(
     with_warnings(&shared.replica.state(), before.spec.as_ref(), id)
 }
 
+fn changeable<'a>(state: &'a State, reference: &str) -> Result<(ServiceId, &'a v1::Service), Failure> {
+    let (id, service) = state.service_by_reference(reference)?;
+    if service.is_retiring {
+        let message =
+            format!("service `{reference}` was removed by a release, and stays only until its routes have passed to another service");
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("deploy its stack with it again to bring it back"));
+    }
+    Ok((id, service))
+}
+
+/// Refuses a specification that would replace the running task of an unscheduled job.
+fn spare_running_job(state: &State, id: ServiceId, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let old = state.service(id).and_then(|service| service.spec.as_ref()).filter(|old| old.runs_once());
+    let Some((old, task)) = old.and_then(|old| Some((old, state.running_job(id)?))) else { return Ok(()) };
+    let keeps_task = (old.task == spec.task && old.endpoint == spec.endpoint)
+        || rcon_planner::is_current(state, &v1::Service { spec: Some(spec.clone()), ..Default::default() }, task);
+    if keeps_task && spec.runs_once() {
+        return Ok(());
+    }
+    let name = &old.name;
+    let message = format!("job `{name}` is running, and this change would end its task {}", task.slot_name(name));
+    let hint = format!("wait until it has ended, which `rconctl service ps {name}` shows, or end it with `rconctl service update --force`");
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+}
+
+fn force_update(spec: Option<&v1::ServiceSpec>) -> u64 {
+    spec.and_then(|spec| spec.task.as_ref()).map_or(0, |task| task.force_update)
+}
+
+/// The operation after which `spec` is the current specification.
+fn update_op(service: &v1::Service, spec: &v1::ServiceSpec, kind: ServiceChange) -> Op {
+    Op::UpdateService(v1::UpdateService {
+        service_id: service.id.clone(),
+        spec_version: service.spec_version,
+        change: kind.into(),
+        status: Some(rcon_planner::status_after(Some(service), spec, kind, milliseconds(SystemTime::now()))),
+        spec: (kind == ServiceChange::Update).then(|| spec.clone()),
+        ..Default::default()
+    })
+}
+
+/// Applies the rules to operations that change services from the first to the second of each pair in `specs`. The result is a conflict
+/// if a secret, or a service whose routes the rules have relied on, changes in between.
+fn checked(
+    state: &State,
+    ops: Vec<Op>,
+    specs: &[(Option<&v1::ServiceSpec>, Option<&v1::ServiceSpec>)],
+    unprotect: &[String],
+) -> Result<Change, Failure> {
+    let mut relies_on: Vec<ObjectKey> = specs.iter().filter_map(|&(_, new)| new).flat_map(secret_keys).collect();
+    if specs.iter().any(|&(old, new)| protection::is_involved(old, new)) {
+        let mut preview = Preview::of(state);
+        ops.iter().try_for_each(|op| preview.apply(op.clone()))?;
+        let names: Vec<&str> = specs.iter().filter_map(|&(old, new)| Some(old.or(new)?.name.as_str())).collect();
+        rules::check(state, &preview.state, &names, unprotect).map_err(|(_, failure)| failure)?;
+        let neighbours = specs.iter().flat_map(|&(old, new)| protection::neighbours(state, old, new));
+        let room = MAX_OPERATIONS.saturating_sub(relies_on.len());
+        relies_on.extend(neighbours.map(ObjectKey::Service).take(room));
+    }
+    Ok(Change { ops, relies_on })
+}
+
 /// A service after a change from `before`.
-pub(super) fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId) -> Result<v1::ServiceView, Failure> {
-    let spec = state.service(id).and_then(|service| service.spec.as_ref());
-    let mut warnings = spec.map(|spec| rcon_planner::volumes::warnings(state, before, spec)).unwrap_or_default();
-    warnings.extend(spec.into_iter().flat_map(|spec| super::cluster_ports::warnings(state, spec)));
-    warnings.extend(spec.into_iter().flat_map(|spec| rcon_planner::volumes::name_clashes(state, before, spec, None)));
-    warnings.extend(spec.and_then(|spec| rcon_planner::platform_warning(state, before, spec)));
-    warnings.extend(super::routes::warnings(state, id));
-    warnings.extend(spec.into_iter().flat_map(|spec| rcon_planner::route_warnings(before, spec)));
-    warnings.extend(before.into_iter().flat_map(|before| rcon_planner::route_fallback_warnings(state, id, before)));
-    warnings.extend(super::policy_warnings::after_change(state, before, id));
-    Ok(v1::ServiceView { warnings, ..views::of(state, &id.to_string())? })
+pub(crate) fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId) -> Result<v1::ServiceView, Failure> {
+    Ok(v1::ServiceView { warnings: rules::warnings_since(state, before, id, None), ..views::of(state, &id.to_string())? })
 }
 
 /// The operation that stores a login for the image of `spec`, unless it is stored already or is for another registry. It must follow the
 /// operation that stores `spec`.
-fn login_op(state: &State, id: ServiceId, spec: Option<&v1::ServiceSpec>, login: Option<&v1::RegistryLogin>) -> Option<Op> {
+pub(crate) fn login_op(state: &State, id: ServiceId, spec: Option<&v1::ServiceSpec>, login: Option<&v1::RegistryLogin>) -> Option<Op> {
     let image = &spec?.task.as_ref()?.container.as_ref()?.image;
     let parts = ImageParts::of(image);
     let login = login.filter(|login| login.host == parts.host)?.clone();

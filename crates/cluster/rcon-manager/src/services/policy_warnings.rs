@@ -2,12 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::{
-    policy,
-    policy_support::{PolicyNeeds, has_lists},
-    services::STACK_LABEL,
-    v1,
-};
+use rcon_proto::{policy, policy_support::has_lists, services::STACK_LABEL, v1};
 use rcon_state::State;
 use rcon_types::{ServiceId, policy::Source};
 
@@ -27,17 +22,6 @@ pub(super) fn after_change(state: &State, before: Option<&v1::ServiceSpec>, id: 
     // `docker stack deploy` writes the services of a stack one by one, in any order.
     let may_be_in_deploy = before.is_none() || !spec.docker_spec.is_empty();
     warnings(state, id, stack_of(spec).filter(|_| may_be_in_deploy))
-}
-
-/// A warning if a deploy lifts a list that is enforced, as it does after a `service update` that its files lack.
-pub(super) fn lifted(before: &v1::ServiceSpec, after: &v1::ServiceSpec) -> Option<String> {
-    let [old, new] = [before, after].map(|spec| {
-        let enforced = spec.policy.as_ref().filter(|policy| policy.mode() != v1::PolicyMode::Audit);
-        PolicyNeeds::of(enforced, false)
-    });
-    let lists = [("allow_from", old.allow_from && !new.allow_from), ("allow_to", old.allow_to && !new.allow_to)];
-    let names = listed(lists.into_iter().filter(|(_, is_lifted)| *is_lifted).map(|(name, _)| name.to_owned()).collect())?;
-    Some(format!("`{}` stops enforcing {names}; if that is not meant, check its lists and `policy_mode` in the Compose file", after.name))
 }
 
 /// Sources in `incomplete_stack` are not checked.
@@ -153,15 +137,6 @@ mod tests {
         let id = fixture.create_service(spec.clone());
         let count = |before: Option<&v1::ServiceSpec>| after_change(&fixture.state, before, id).len();
         assert_eq!([count(None), count(Some(&spec)), count(Some(&guarded("shop_db", app, None, &[])))], [0, 0, 1]);
-    }
-
-    #[test]
-    fn a_deploy_that_drops_an_enforced_list_or_returns_to_audit_mode_gets_a_warning() {
-        let enforced = guarded("shop_db", NetworkId::from_bytes([1; 16]), None, &[]);
-        let (mut audited, open) = (enforced.clone(), v1::ServiceSpec { policy: None, ..enforced.clone() });
-        audited.policy.as_mut().unwrap().set_mode(v1::PolicyMode::Audit);
-        let deploys = [(&enforced, &audited), (&enforced, &open), (&enforced, &enforced), (&audited, &open), (&open, &enforced)];
-        assert_eq!(deploys.map(|(before, after)| lifted(before, after).is_some()), [true, true, false, false, false]);
     }
 
     #[test]

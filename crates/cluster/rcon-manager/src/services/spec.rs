@@ -27,7 +27,7 @@ use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
 /// The longest duration in a specification: ten years. Sums of such times cannot overflow.
 const LONGEST_MS: u64 = 10 * 366 * 86_400_000;
 
-pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
+pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
     check(spec.encoded_len() <= SPEC_BYTES, "the specification", format!("it has more than {SPEC_BYTES} bytes"))?;
     let mode = ServiceMode::try_from(spec.mode).map_err(|_| refusal("--mode", UNKNOWN))?;
     counts(&mut spec, mode)?;
@@ -57,7 +57,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
 }
 
 /// Refuses a normalised specification that the cluster cannot run now. That may also hold for an earlier one, which a rollback restores.
-pub(super) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+pub(crate) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     super::cluster_ports::check_service(state, spec)?;
     let current = state.service_by_name(&spec.name).and_then(|id| state.service(id));
     current.iter().try_for_each(|service| rcon_planner::outdated::check_update(state, service, spec))?;
