@@ -44,13 +44,14 @@ struct Loss<'a> {
 /// The first such protection, with the name of the service that ends it. The hint has the flags for all of them.
 pub fn check(before: &State, after: &State, changed: &[&str], unprotect: &[String]) -> Result<(), (String, Failure)> {
     let mut named: Vec<&str> = unprotect.iter().map(String::as_str).collect();
-    let (mut losses, mut rerouted) = (Vec::new(), BTreeSet::new());
+    let (mut losses, mut rerouted) = (Vec::<Loss<'_>>::new(), BTreeSet::<&str>::new());
+    let is_restored = |name: &str| {
+        find(after, name).is_some_and(|service| matches!(service.change(), ServiceChange::Rollback | ServiceChange::AutomaticRollback))
+    };
     for &name in changed {
-        let (old, service) = (find(before, name).and_then(|old| old.spec.as_ref()), find(after, name));
-        let new = service.and_then(|service| service.spec.as_ref());
+        let [old, new] = [before, after].map(|state| find(state, name)?.spec.as_ref());
         // The label of a restored specification was meant for an earlier change.
-        let is_restored = service.is_some_and(|new| matches!(new.change(), ServiceChange::Rollback | ServiceChange::AutomaticRollback));
-        if let Some(new) = new.filter(|_| !is_restored) {
+        if let Some(new) = new.filter(|_| !is_restored(name)) {
             named.extend(newly_unprotected(old.map(|old| &old.labels), &new.labels));
         }
         if let Some((old, new)) = old.zip(new) {
@@ -62,7 +63,7 @@ pub fn check(before: &State, after: &State, changed: &[&str], unprotect: &[Strin
         }
     }
     if let Some(&first) = rerouted.first() {
-        for exposure in exposures(&Table::of(before), &Table::of(after)) {
+        for exposure in exposures(&Table::of(before), &Table::of(after), is_restored) {
             let cause = [exposure.open.service, exposure.protected.service].into_iter().find(|name| rerouted.contains(name));
             losses.push(exposure.loss(cause.unwrap_or(first)));
         }

@@ -16,7 +16,7 @@ use super::{cluster_ports, policy_warnings, routes};
 /// updated and removed services, and the error names one of them.
 pub(crate) fn check(before: &State, after: &State, changed: &[&str], unprotect: &[String]) -> Result<(), (String, Failure)> {
     rcon_planner::protection::check(before, after, changed, unprotect)?;
-    let mut targets = BTreeMap::new();
+    let mut targets: BTreeMap<(&str, &str), (ServiceId, u32)> = BTreeMap::new();
     for (id, old) in changed.iter().filter_map(|name| find(before, name)) {
         targets.extend(old.routes.iter().map(|route| (route.key(), (id, route.port))));
     }

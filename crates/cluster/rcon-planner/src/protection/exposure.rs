@@ -34,12 +34,13 @@ pub(super) struct Exposure<'a> {
     has_ended: bool,
 }
 
-/// What a change exposes that was not exposed before.
-pub(super) fn exposures<'a>(before: &Table<'a>, after: &Table<'a>) -> Vec<Exposure<'a>> {
+/// What a change exposes that was not exposed before. A protected route that it adds may have a bypass only in a service that
+/// `is_restored`: that was accepted when its specification was first stored.
+pub(super) fn exposures<'a>(before: &Table<'a>, after: &Table<'a>, is_restored: impl Fn(&str) -> bool) -> Vec<Exposure<'a>> {
     let identity = |found: &Exposure<'_>| (found.location(), found.protected.route.location());
     let (old_guards, mut new_guards) = (before.guards(), after.guards());
     // Protecting a path for another service says nothing about the service that had it.
-    new_guards.retain(|(protected, behind)| protected.service == behind.service);
+    new_guards.retain(|(protected, behind)| protected.service == behind.service && !is_restored(protected.service));
     let known: BTreeSet<_> = bypasses(before, &old_guards, before).iter().map(identity).collect();
     let mut found = rerouted(before, after);
     let candidates = bypasses(before, &old_guards, after).into_iter().chain(bypasses(after, &new_guards, after));

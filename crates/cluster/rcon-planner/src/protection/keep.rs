@@ -28,7 +28,7 @@ pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<St
 
 /// The same for internal and encrypted networks. Returns a note if it has kept them.
 pub fn keep_networks(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
-    left_networks((state, current), (state, restored))?;
+    left_networks((state, current), (state, &*restored))?;
     copy_networks(restored, current);
     restored.docker_spec.clear();
     Some(format!("service `{}` keeps its internal or encrypted networks", current.name))
@@ -41,7 +41,7 @@ pub fn heirs(state: &State, removed: &v1::ServiceSpec) -> Vec<v1::ServiceSpec> {
         return Vec::new();
     }
     let (before, mut heirs) = (Table::of(state), BTreeMap::new());
-    for exposure in exposures(&before, &before.without(&removed.name)) {
+    for exposure in exposures(&before, &before.without(&removed.name), |_| false) {
         let spec = find(state, exposure.open.service).and_then(|service| service.spec.as_ref());
         let Some((spec, route)) = spec.filter(|spec| spec.stack() == removed.stack()).zip(exposure.closing_route()) else { continue };
         let heir = heirs.entry(&spec.name).or_insert_with(|| v1::ServiceSpec { docker_spec: String::new(), ..spec.clone() });
@@ -67,7 +67,9 @@ fn keep_routes(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Opt
     let mut is_closed = true;
     // Each round adds a route or a restriction.
     while is_closed && restored.routes.len() <= MAX_SERVICE_ROUTES {
-        let Some(closing) = exposures(&before, &Table::of_service(restored)).first().map(|found| found.closing_route()) else { break };
+        let Some(closing) = exposures(&before, &Table::of_service(restored), |_| true).first().map(|found| found.closing_route()) else {
+            break;
+        };
         match closing {
             Some(route) => put(&mut restored.routes, route),
             None => is_closed = false,

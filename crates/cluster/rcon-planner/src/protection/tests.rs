@@ -16,7 +16,7 @@ fn table(specs: &[v1::ServiceSpec]) -> Table<'_> {
 fn needed(before: &str, after: &str) -> String {
     let [before, after] =
         [before, after].map(|text| text.split('|').zip(["a", "b"]).map(|(routes, name)| spec(name, routes)).collect::<Vec<_>>());
-    let names: BTreeSet<String> = exposures(&table(&before), &table(&after)).iter().map(|found| found.loss("a").name).collect();
+    let names: BTreeSet<String> = exposures(&table(&before), &table(&after), |_| false).iter().map(|found| found.loss("a").name).collect();
     Vec::from_iter(names).join(" ")
 }
 
@@ -69,8 +69,9 @@ fn a_rollback_that_keeps_protection_opens_nothing() {
         let mut restored = spec("a", routes);
         let notes = keep(&mut restored, &current);
         assert_eq!(notes.is_empty(), restored == spec("a", routes), "{routes}");
-        assert!(exposures(&Table::of_service(&current), &Table::of_service(&restored)).is_empty(), "{routes}");
+        assert!(exposures(&Table::of_service(&current), &Table::of_service(&restored), |_| true).is_empty(), "{routes}");
     }
+    assert_eq!(keep(&mut spec("a", "a.org:80,auth=u b.org:80"), &spec("a", "b.org:80")), [""; 0], "an accepted bypass returns");
     let mut restored = spec("a", "a.org:81");
     assert_eq!(keep(&mut restored, &current), ["service `a` keeps the protection of a.org/admin"]);
     assert_eq!(restored, spec("a", "a.org:81 a.org/admin:81,auth=u"));
