@@ -2,7 +2,6 @@
 
 use std::{sync::Mutex, time::Duration};
 
-use rcon_health::safeguards::Safeguards;
 use rcon_proto::v1;
 use rcon_rpc::{
     Channel,
@@ -10,8 +9,8 @@ use rcon_rpc::{
     status_to_failure,
     tonic::{Response, Status, Streaming},
     v1::{
-        alerts_client::AlertsClient, certificates_client::CertificatesClient, containers_client::ContainersClient,
-        control_client::ControlClient, denials_client::DenialsClient, disk_usage_client::DiskUsageClient, doctor_client::DoctorClient,
+        certificates_client::CertificatesClient, containers_client::ContainersClient, control_client::ControlClient,
+        denials_client::DenialsClient, disk_usage_client::DiskUsageClient, doctor_client::DoctorClient,
         monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
@@ -46,13 +45,6 @@ impl Daemon {
     pub async fn revision(&self) -> Result<u64, Failure> {
         let request = v1::GetClusterRequest { stale: false };
         Ok(within(limits::ANSWER_TIMEOUT, ControlClient::new(self.channel()).get_cluster(request)).await?.get_ref().revision)
-    }
-
-    /// Whether the cluster encrypts overlays by default.
-    pub async fn encrypts_overlays(&self) -> Result<bool, Failure> {
-        let request = v1::GetClusterRequest { stale: true };
-        let cluster = within(limits::ANSWER_TIMEOUT, ControlClient::new(self.channel()).get_cluster(request)).await?.into_inner().cluster;
-        Ok(cluster.is_some_and(|cluster| cluster.encrypt_overlays))
     }
 
     /// The nodes as this manager knows them, also without a quorum.
@@ -101,17 +93,10 @@ impl Daemon {
             .certificates)
     }
 
-    /// The status of standbys, backups and alerts.
-    pub async fn safeguards(&self) -> Result<Safeguards, Failure> {
-        let request = v1::GetClusterRequest { stale: true };
-        let cluster = within(limits::ANSWER_TIMEOUT, ControlClient::new(self.channel()).get_cluster(request)).await?.into_inner().cluster;
-        let alerts =
-            AlertsClient::new(self.channel()).get(v1::GetAlertsRequest {}).await.map(Response::into_inner).map_err(status_to_failure)?;
-        let listed = collect(ServicesClient::new(self.channel()).list_volumes(v1::ListRecordedVolumesRequest::default()))
-            .await
-            .map_err(status_to_failure)?;
-        let standbys = listed.volumes.into_iter().filter(|volume| !volume.is_standby).filter_map(|volume| volume.replication).collect();
-        Ok(Safeguards::new(cluster.as_ref(), standbys, alerts, rcon_clock::now_ms()))
+    /// The list of problems, again whenever it changes.
+    pub async fn problems(&self) -> Result<Streaming<v1::ProblemList>, Failure> {
+        let request = v1::WatchProblemsRequest::default();
+        ControlClient::new(self.channel()).watch_problems(request).await.map(Response::into_inner).map_err(status_to_failure)
     }
 
     pub async fn stack_history(&self, stack: &str) -> Result<v1::StackHistory, Failure> {
@@ -159,12 +144,6 @@ impl Daemon {
 
     pub async fn examine(&self, request: v1::ExamineRequest) -> Result<v1::Examination, Failure> {
         DoctorClient::new(self.channel()).examine(request).await.map(Response::into_inner).map_err(status_to_failure)
-    }
-
-    /// The pairs of nodes that share a network or the routing mesh, and have no path.
-    pub async fn missing_paths(&self) -> Result<Vec<v1::MissingPath>, Failure> {
-        let request = v1::CheckPathsRequest { wait: true, ..Default::default() };
-        Ok(DoctorClient::new(self.channel()).check_paths(request).await.map(Response::into_inner).map_err(status_to_failure)?.missing)
     }
 
     fn channel(&self) -> Channel {

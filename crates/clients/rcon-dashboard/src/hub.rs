@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_health::{
-    Message,
     cluster::Cluster,
-    last_line::LastLines,
     standalone::Standalone,
     usage::{History, Usage},
 };
@@ -19,11 +17,10 @@ pub struct Hub {
     pub daemon: Daemon,
     pub cluster: Sender<Arc<Cluster>>,
     pub usage: Sender<Arc<Usage>>,
-    /// These four become part of the next `usage`.
-    pub missing_paths: Sender<Vec<v1::MissingPath>>,
-    pub path_error: Sender<Option<Message>>,
+    /// It becomes part of the next `usage`.
     pub standalone: Sender<BTreeMap<String, Standalone>>,
-    pub last_lines: Sender<LastLines>,
+    /// The managers' list; `None` while it is unknown.
+    pub problems: Sender<Option<Vec<v1::Problem>>>,
     pub history: Sender<History>,
     pub events: Sender<EventLog>,
 }
@@ -34,10 +31,8 @@ impl Hub {
             daemon,
             cluster: Sender::default(),
             usage: Sender::default(),
-            missing_paths: Sender::default(),
-            path_error: Sender::default(),
             standalone: Sender::default(),
-            last_lines: Sender::default(),
+            problems: Sender::default(),
             history: Sender::default(),
             events: Sender::default(),
         }

@@ -5,8 +5,6 @@
 //! `watch` polls the daemon for as long as the command runs. `model` turns the answers into the page's data with `rcon-health`; both
 //! are pure. `stream` sends that data to each browser, with what only an open view needs: logs and link statistics. `server` has the
 //! routes, and `access` decides who may use them. No route changes the cluster.
-//!
-//! [`Health`] reads the same problems once, for `rconctl status`.
 
 mod access;
 mod assets;
@@ -28,7 +26,6 @@ use rcon_rpc::Channel;
 use rcon_types::{Failure, FailureKind};
 use tokio::net::TcpListener;
 
-pub use crate::watch::once::Health;
 use crate::{daemon::Daemon, hub::Hub, server::Server};
 
 /// A dashboard that has its port, and does not answer yet.

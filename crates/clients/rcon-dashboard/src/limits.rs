@@ -25,7 +25,7 @@ pub const POLL: Duration = Duration::from_millis(250);
 pub const MAX_POLL: Duration = Duration::from_secs(2);
 /// How often what changes without a revision is read: reachability of managers, and the states of starting tasks.
 pub const REFRESH: Duration = Duration::from_millis(700);
-/// How often the status of standbys, backups and alerts is read, and the history of an open stack.
+/// How often the history of an open stack is read.
 pub const SLOW_REFRESH: Duration = Duration::from_secs(3);
 /// A daemon or a quorum that takes longer is shown as lost.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -38,10 +38,6 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 pub const SAMPLE_SPACING: Duration = Duration::from_millis(25);
 /// How long a node may take for a sample.
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause between two checks for nodes without a path to each other.
-pub const PATH_INTERVAL: Duration = Duration::from_secs(5);
-/// Failed checks in a row after which the paths are reported as unknown.
-pub const PATH_FAILURES: u32 = 2;
 /// How often a node's standalone containers are listed while a page is open. The node logs each call.
 pub const STANDALONE_INTERVAL: Duration = Duration::from_secs(10);
 /// Calls at once, to nodes or for networks.
@@ -75,7 +71,3 @@ pub const LOG_LINE_BYTES: usize = 4096;
 /// Lines are sent this often, and the newest [`LOG_BATCH`] of them each time, which is as many as the page keeps.
 pub const LOG_INTERVAL: Duration = Duration::from_millis(250);
 pub const LOG_BATCH: usize = 1000;
-
-/// Problems that get the last line of their task's log, and the lines that are searched for one that is not blank.
-pub const LAST_LINES: usize = 32;
-pub const LAST_LINE_TAIL: u64 = 5;

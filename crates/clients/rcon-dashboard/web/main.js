@@ -27,7 +27,7 @@ function useCluster() {
   const [state, setState] = useState(/** @type {import("./api.js").StreamState} */ ("paused"));
   const [received, setReceived] = useState(/** @type {Cluster | null} */ (null));
   const [usage, setUsage] = useState(NO_USAGE);
-  const [problems, setProblems] = useState(/** @type {Problem[]} */ ([]));
+  const [problems, setProblems] = useState(/** @type {Problem[] | null} */ (null));
   const [events, setEvents] = useState(/** @type {ClusterEvent[]} */ ([]));
   useStream("/api/cluster", {
     state: setState,
@@ -39,7 +39,7 @@ function useCluster() {
   });
   const isLost = state === "lost" || received?.status === "disconnected";
   const cluster = useMemo(() => received && index(received, isLost), [received, isLost]);
-  return { state, isLost, cluster, usage: isLost ? NO_USAGE : usage, problems, events };
+  return { state, isLost, cluster, usage: isLost ? NO_USAGE : usage, problems: problems ?? [], isChecked: problems !== null, events };
 }
 
 /** The words of `#/services/web`. */
@@ -80,7 +80,7 @@ function view(tab, name, props) {
 }
 
 function App() {
-  const { state, isLost, cluster, usage, problems, events } = useCluster();
+  const { state, isLost, cluster, usage, problems, isChecked, events } = useCluster();
   const [tab = "", name = ""] = useRoute();
   const [search, setSearch] = useState("");
   useLayoutEffect(() => {
@@ -94,7 +94,8 @@ function App() {
 
   const instead = notice(state, cluster);
   const warning = !instead && cluster && banner(state, cluster);
-  const content = instead ?? (cluster && view(tab, name, { cluster, usage, problems, events, query: search.trim().toLowerCase() }));
+  const query = search.trim().toLowerCase();
+  const content = instead ?? (cluster && view(tab, name, { cluster, usage, problems, isChecked, events, query }));
   return h(
     Fragment,
     null,

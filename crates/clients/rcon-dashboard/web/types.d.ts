@@ -268,7 +268,8 @@ interface Denial {
 interface Messages {
   cluster: Cluster;
   usage: Usage;
-  problems: Problem[];
+  /** Null while they are unknown. */
+  problems: Problem[] | null;
   events: ClusterEvent[];
   history: Point[];
   logs: LogLine[];
@@ -300,6 +301,8 @@ interface ViewProps {
   cluster: Index;
   usage: Usage;
   problems: Problem[];
+  /** Whether the managers have sent their list of problems. */
+  isChecked: boolean;
   events: ClusterEvent[];
   query: string;
 }

@@ -82,7 +82,7 @@ impl Tracker {
     ) -> Option<(Notification, Vec<ReportedProblem>)> {
         let mut present = HashSet::new();
         let current: Vec<(u64, &Problem)> =
-            problems.iter().map(|problem| (id(problem), problem)).filter(|(id, _)| present.insert(*id)).collect();
+            problems.iter().flat_map(Problem::alerts).map(|problem| (id(problem), problem)).filter(|(id, _)| present.insert(*id)).collect();
         let known: HashMap<u64, bool> = reported.iter().map(|entry| (entry.id, entry.is_error)).collect();
         let is_news =
             |(id, problem): &(u64, &Problem)| known.get(id).is_none_or(|was_error| !*was_error && problem.severity == Severity::Error);

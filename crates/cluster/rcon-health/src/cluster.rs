@@ -14,6 +14,7 @@ use super::{
     route::{Certificate, Route},
     safeguards::Safeguards,
     service::{Service, Task},
+    stack::FailedRelease,
 };
 
 /// The cluster as the daemon last reported it.
@@ -35,6 +36,8 @@ pub struct Cluster {
     pub certificates: Vec<Certificate>,
     #[serde(skip)]
     pub safeguards: Safeguards,
+    #[serde(skip)]
+    pub failed_releases: Vec<FailedRelease>,
 }
 
 impl Cluster {

@@ -1,33 +1,19 @@
 //! The last line of a failed task's log.
 
-use std::collections::BTreeMap;
-
 use crate::limits;
 
-/// By the name of the service, so that a crash loop keeps its line until that of the next task is read.
-pub type LastLines = BTreeMap<String, LastLine>;
-
-/// The end of a failed task's log.
-#[derive(Debug, Clone, Default)]
-pub struct LastLine {
-    /// The task's id.
-    pub task: String,
-    pub text: String,
+/// The last line that is not blank, shortened and without colour codes; empty if there is none.
+pub fn of(log: &str) -> String {
+    log.lines().rev().map(shown).find(|line| !line.is_empty()).unwrap_or_default()
 }
 
-impl LastLine {
-    /// Takes the next line of the log, shortened and without colour codes, unless it is blank.
-    pub fn push(&mut self, line: &[u8]) {
-        let line = String::from_utf8_lossy(line);
-        let mut parts = line.split("\x1b[");
-        let mut plain = parts.next().unwrap_or_default().to_owned();
-        plain.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m').unwrap_or(part)));
-        let plain = plain.trim();
-        let (shown, rest) = plain.split_at(plain.floor_char_boundary(limits::LAST_LINE_BYTES));
-        if !shown.is_empty() {
-            self.text = format!("{shown}{}", if rest.is_empty() { "" } else { "…" });
-        }
-    }
+fn shown(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    plain.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m').unwrap_or(part)));
+    let plain = plain.trim();
+    let (kept, rest) = plain.split_at(plain.floor_char_boundary(limits::LAST_LINE_BYTES));
+    format!("{kept}{}", if rest.is_empty() { "" } else { "…" })
 }
 
 #[cfg(test)]
@@ -36,12 +22,8 @@ mod tests {
 
     #[test]
     fn the_last_line_is_short_plain_and_not_blank() {
-        let mut last = LastLine::default();
-        for line in ["starting\n", "\x1b[1;31mno database\x1b[0m\r\n", "\x1b[0m \n"] {
-            last.push(line.as_bytes());
-        }
-        assert_eq!(last.text, "no database");
-        last.push(format!("x{}", "é".repeat(limits::LAST_LINE_BYTES)).as_bytes());
-        assert!(last.text.ends_with("é…") && last.text.len() <= limits::LAST_LINE_BYTES + "…".len());
+        assert_eq!(of("starting\n\x1b[1;31mno database\x1b[0m\r\n\x1b[0m \n"), "no database");
+        let long = of(&format!("x{}", "é".repeat(limits::LAST_LINE_BYTES)));
+        assert!(long.ends_with("é…") && long.len() <= limits::LAST_LINE_BYTES + "…".len());
     }
 }

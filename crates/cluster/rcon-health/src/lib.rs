@@ -1,6 +1,6 @@
 //! A cluster as its operator sees it, and what is wrong with it. Pure: the managers' views in, [`problems::find`] out.
 //!
-//! `rconctl status`, the dashboard and the leader's alerts all use it. Ids are text, and times are milliseconds since 1970.
+//! The leader makes the list of problems with it, and clients their views. Ids are text, and times are milliseconds since 1970.
 
 #![allow(missing_docs, reason = "most fields repeat those of the API's views, which `proto/` documents")]
 
@@ -9,10 +9,12 @@ pub mod last_line;
 pub mod limits;
 pub mod network;
 pub mod problems;
+pub mod reports;
 pub mod route;
 pub mod safeguards;
 pub mod service;
 pub mod settings;
+pub mod stack;
 pub mod standalone;
 pub mod state;
 pub mod usage;

@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use rcon_types::Failure;
 use serde::Serialize;
 
-use super::{Message, cluster::Cluster, last_line::LastLines, rate, standalone::Standalone};
+use super::{Message, cluster::Cluster, rate, standalone::Standalone};
 use crate::limits;
 
 /// The latest usage, by the ids of nodes and of containers.
@@ -16,14 +16,6 @@ pub struct Usage {
     pub containers: BTreeMap<String, ContainerUsage>,
     /// By node id. A node that has not been asked yet is absent.
     pub standalone: BTreeMap<String, Standalone>,
-    /// The pairs of nodes without a path.
-    #[serde(skip)]
-    pub missing_paths: Vec<v1::MissingPath>,
-    /// Why the paths could not be checked, several times in a row.
-    #[serde(skip)]
-    pub path_error: Option<Message>,
-    #[serde(skip)]
-    pub last_lines: LastLines,
 }
 
 /// The load of a whole host.
@@ -38,15 +30,6 @@ pub struct NodeUsage {
     pub disk_free_bytes: Option<u64>,
     /// Why there is no sample.
     pub error: String,
-    /// The samples in a row that the node has not answered.
-    #[serde(skip)]
-    pub misses: u32,
-    /// What its daemon reports as wrong.
-    #[serde(skip)]
-    pub problems: Vec<Message>,
-    /// What needs an operator, although the node works.
-    #[serde(skip)]
-    pub warnings: Vec<Message>,
 }
 
 /// A running container.
@@ -64,7 +47,6 @@ pub struct ContainerUsage {
 #[derive(Debug, Default)]
 pub struct Meter {
     samples: HashMap<String, v1::HostSample>,
-    misses: HashMap<String, u32>,
 }
 
 impl Meter {
@@ -79,11 +61,7 @@ impl Meter {
                     self.samples.insert(node.clone(), sample);
                     load
                 }
-                Err(failure) => {
-                    let misses = earlier.misses.get(&node).map_or(1, |misses| misses.saturating_add(1));
-                    self.misses.insert(node.clone(), misses);
-                    NodeUsage { error: Message::from(failure).text, misses, ..Default::default() }
-                }
+                Err(failure) => NodeUsage { error: Message::from(failure).text, ..Default::default() },
             };
             usage.nodes.insert(node, load);
         }
@@ -92,15 +70,12 @@ impl Meter {
 }
 
 fn host(before: Option<&v1::HostSample>, now: &v1::HostSample) -> NodeUsage {
-    let problem = |problem: &v1::HostProblem| Message::new(problem.message.clone(), problem.causes.clone(), problem.hint.clone());
     NodeUsage {
         cpu: before.and_then(|before| rate([before.cpu_busy_ticks, now.cpu_busy_ticks], [before.cpu_total_ticks, now.cpu_total_ticks])),
         memory: rate([now.memory_available_bytes, now.memory_bytes], [0, now.memory_bytes]),
         disk: rate([now.disk_available_bytes, now.disk_bytes], [0, now.disk_bytes]),
         disk_free_bytes: (now.disk_bytes > 0).then_some(now.disk_available_bytes),
-        problems: now.problems.iter().map(problem).collect(),
-        warnings: now.warnings.iter().map(problem).collect(),
-        ..Default::default()
+        error: String::new(),
     }
 }
 
@@ -181,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn load_comes_from_two_samples_and_those_of_a_silent_node_are_counted() {
+    fn load_comes_from_two_samples_and_a_silent_node_has_an_error() {
         let mut meter = Meter::default();
         assert!(meter.measure(round(0)).containers.is_empty(), "they are starting");
         let first = meter.measure(round(1));
         assert_eq!((first.nodes["h1"].cpu, first.nodes["h1"].memory, first.containers["a"].cpu), (Some(0.25), Some(0.75), None));
         let second = meter.measure(round(2));
         assert_eq!((second.nodes["h1"].cpu, second.containers["a"].cpu), (Some(0.25), Some(0.5)));
-        assert_eq!((second.nodes["silent"].misses, second.nodes["h1"].misses), (3, 0));
+        assert_eq!((&second.nodes["silent"].error[..], &second.nodes["h1"].error[..]), ("no", ""));
     }
 
     #[test]

@@ -100,6 +100,7 @@ pub fn digest(heard: &Heard) -> v1::SessionDigest {
         applied_revision: heard.applied_revision,
         translated_address: heard.translated.map(convert::ip_bytes).unwrap_or_default(),
         interval_ms: heard.interval.to_wire(),
+        conditions: heard.conditions,
     }
 }
 
@@ -108,6 +109,6 @@ pub fn digest(heard: &Heard) -> v1::SessionDigest {
 pub fn heard(digest: &v1::SessionDigest) -> Option<Heard> {
     let node = NodeId::from_slice(&digest.node_id).ok()?;
     let translated = convert::ip("translated_address", &digest.translated_address).ok().flatten();
-    let interval = Interval::from_wire(digest.interval_ms);
-    Some(Heard { node, silent_ms: digest.silent_ms, applied_revision: digest.applied_revision, translated, interval })
+    let v1::SessionDigest { silent_ms, applied_revision, conditions, .. } = *digest;
+    Some(Heard { node, silent_ms, applied_revision, translated, interval: Interval::from_wire(digest.interval_ms), conditions })
 }

@@ -42,6 +42,7 @@ struct Entry {
     applied_revision: u64,
     translated: Option<IpAddr>,
     interval: Interval,
+    conditions: u64,
     /// Where the session's connection comes from.
     source: Option<IpAddr>,
     displaced: watch::Sender<bool>,
@@ -88,6 +89,7 @@ impl Sessions {
             applied_revision: 0,
             translated: None,
             interval: Interval::SHORTEST,
+            conditions: 0,
             source: None,
             displaced: sender,
         };
@@ -164,8 +166,8 @@ impl Sessions {
 
 impl Entry {
     fn heard(&self, node: NodeId, now: Monotonic) -> Heard {
-        let silent_ms = now.since(self.last_beat);
-        Heard { node, silent_ms, applied_revision: self.applied_revision, translated: self.translated, interval: self.interval }
+        let Self { applied_revision, translated, interval, conditions, .. } = *self;
+        Heard { node, silent_ms: now.since(self.last_beat), applied_revision, translated, interval, conditions }
     }
 }
 
@@ -184,6 +186,11 @@ impl Registration<'_> {
     /// Notes the heartbeat interval that the node uses.
     pub fn set_interval(&self, interval: Interval) {
         self.sessions.update(self.node, self.number, |entry| entry.interval = interval);
+    }
+
+    /// Notes the fingerprint of the node's conditions.
+    pub fn set_conditions(&self, fingerprint: u64) {
+        self.sessions.update(self.node, self.number, |entry| entry.conditions = fingerprint);
     }
 
     /// Notes where the session's connection comes from.

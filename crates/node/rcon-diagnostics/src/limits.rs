@@ -16,3 +16,7 @@ pub(crate) const DENIED_FLOWS_OF_PAIR: usize = 512;
 pub(crate) const DENIED_FLOWS_IN_KERNEL: usize = 1024;
 /// The counters of denials that carry a service's name.
 pub(crate) const DENIED_SERIES: usize = 1024;
+/// How often a member of a cluster checks its own conditions.
+pub(crate) const CONDITIONS_POLL: Duration = Duration::from_secs(5);
+/// The entries of each list of its conditions.
+pub(crate) const CONDITIONS: usize = 100;

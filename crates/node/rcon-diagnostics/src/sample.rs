@@ -1,5 +1,7 @@
 //! One sample of this host's load and health. It holds counters; the caller computes rates from two samples.
 
+mod conditions;
+
 use std::{fs, path::PathBuf};
 
 use rcon_engine::Engine;
@@ -43,11 +45,10 @@ impl Sampler {
             cpu_total_ticks,
             memory_bytes: meminfo_bytes(&meminfo, "MemTotal:"),
             memory_available_bytes: meminfo_bytes(&meminfo, "MemAvailable:"),
-            problems: self.health.ready().problems.into_iter().map(problem).collect(),
-            warnings: Vec::from_iter(self.engine.kept_files_warning().await.map(|failure| problem(Trouble::new("volumes", failure)))),
+            problems: self.problems(),
+            warnings: self.warnings(&request.ports).await,
             ..Default::default()
         };
-        sample.warnings.extend(self.closed_ports(&request.ports).into_iter().map(|failure| problem(Trouble::new("firewall", failure))));
         if let Ok(DiskUse { bytes, .. }) = DiskUse::of(&self.data_dir) {
             (sample.disk_bytes, sample.disk_available_bytes) = (bytes.used.saturating_add(bytes.available), bytes.available);
         }
@@ -57,7 +58,19 @@ impl Sampler {
         if request.traffic {
             sample.traffic = Some(self.figures.traffic().await?);
         }
+        if request.conditions {
+            sample.conditions = Some(Box::pin(self.conditions()).await);
+        }
         Ok(sample)
+    }
+
+    fn problems(&self) -> Vec<v1::HostProblem> {
+        self.health.ready().problems.into_iter().map(problem).collect()
+    }
+
+    async fn warnings(&self, ports: &[v1::ServicePort]) -> Vec<v1::HostProblem> {
+        let kept = self.engine.kept_files_warning().await.map(|failure| Trouble::new("volumes", failure));
+        kept.into_iter().chain(self.closed_ports(ports).into_iter().map(|failure| Trouble::new("firewall", failure))).map(problem).collect()
     }
 
     /// Those of the ports that the host's firewall closes; if none is `asked` for, those that it would close if they were not exempt.

@@ -345,6 +345,7 @@ impl Session {
                 interval_ms: self.link.interval().to_wire(),
                 wants_volume_report: false,
                 wants_replica_report: false,
+                conditions: self.link.conditions(),
             })),
         }
     }

@@ -7,7 +7,7 @@ use std::{
     future::Future,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -68,6 +68,8 @@ pub struct ManagerLink {
     remote_session: watch::Sender<Option<Channel>>,
     /// The heartbeat interval that a manager last asked for, as on the wire.
     interval_ms: AtomicU32,
+    /// The fingerprint of this node's conditions.
+    conditions: AtomicU64,
 }
 
 impl ManagerLink {
@@ -84,6 +86,7 @@ impl ManagerLink {
             moved: ArcSwapOption::empty(),
             behind_nat: watch::Sender::new(false),
             interval_ms: AtomicU32::new(0),
+            conditions: AtomicU64::new(0),
             refusal: watch::Sender::new(None),
             remote_session: watch::Sender::new(None),
         }
@@ -121,6 +124,15 @@ impl ManagerLink {
     /// Sets the heartbeat interval. The keepalive of new connections follows it.
     pub fn set_interval(&self, interval: Interval) {
         self.interval_ms.store(interval.to_wire(), Ordering::Relaxed);
+    }
+
+    /// Sets the fingerprint of this node's conditions, which its heartbeats carry.
+    pub fn set_conditions(&self, fingerprint: u64) {
+        self.conditions.store(fingerprint, Ordering::Relaxed);
+    }
+
+    pub(crate) fn conditions(&self) -> u64 {
+        self.conditions.load(Ordering::Relaxed)
     }
 
     /// Managers by the ledger, or those named at joining; never this node itself.

@@ -1,10 +1,10 @@
 //! `rconctl status`
 
-use rcon_dashboard::Health;
-use rcon_health::problems::{Problem, Severity};
-use rcon_proto::v1;
+use std::time::Duration;
+
+use rcon_proto::v1::{self, Problem, ProblemSeverity};
 use rcon_rules::text::printable;
-use rcon_types::list::abridged;
+use rcon_types::{Failure, FailureKind, list::abridged};
 use serde_json::{Value, json};
 
 use crate::{
@@ -15,6 +15,8 @@ use crate::{
 
 /// The most nodes that a warning names.
 const NAMED: usize = 5;
+/// How long the leader may take to ask every node, several times if many are silent.
+const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Example: rconctl --context prod status
 ///
@@ -28,9 +30,12 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    // The calls below have deadlines that are too short for ssh to ask for a password.
+    // The call below has a deadline that is too short for ssh to ask for a password.
     answer(agent.system().info(v1::InfoRequest {})).await?;
-    let Health { problems, unchecked_nodes } = Box::pin(Health::read(agent.channel())).await?;
+    let mut lists = answer(agent.control().watch_problems(v1::WatchProblemsRequest::default())).await?;
+    let first = tokio::time::timeout(PATIENCE, lists.message()).await.unwrap_or(Ok(None))?;
+    let unanswered = || Failure::new(FailureKind::Unavailable, "the manager did not list the problems").hint("try again");
+    let v1::ProblemList { problems, omitted, unchecked_nodes } = first.ok_or_else(unanswered)?;
     if args.format == "json" {
         for problem in &problems {
             crate::output::json_line(object(problem))?;
@@ -40,23 +45,23 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     } else {
         line(problems.iter().map(text).collect::<Vec<_>>().join("\n\n"))?;
     }
+    if omitted > 0 {
+        warnings(&[format!("{omitted} more problems are not listed")]);
+    }
     if !unchecked_nodes.is_empty() {
         warnings(&[format!("the load or the containers of {} could not be checked", abridged(&unchecked_nodes, NAMED))]);
     }
-    Ok(match problems.first().map(|worst| worst.severity) {
+    Ok(match problems.first().map(Problem::severity) {
         None => ExitCode::SUCCESS,
-        Some(Severity::Warning) => ExitCode::from(2),
-        Some(Severity::Error) => ExitCode::from(3),
+        Some(ProblemSeverity::Warning) => ExitCode::from(2),
+        Some(ProblemSeverity::Error) => ExitCode::from(3),
     })
 }
 
 fn text(problem: &Problem) -> String {
-    let severity = match problem.severity {
-        Severity::Error => "error: ",
-        Severity::Warning => "warning: ",
-    };
+    let severity = format!("{}: ", problem.severity().word());
     let parts = [
-        (severity, &problem.title),
+        (severity.as_str(), &problem.title),
         ("  ", &problem.detail),
         ("  last line of its log: ", &problem.last_line),
         ("  hint: ", &problem.remedy),
@@ -67,14 +72,14 @@ fn text(problem: &Problem) -> String {
 
 fn object(problem: &Problem) -> Value {
     json!({
-        "Severity": problem.severity,
+        "Severity": problem.severity().word(),
         "Kind": problem.kind,
         "Title": problem.title,
         "Detail": problem.detail,
         "LastLine": problem.last_line,
         "Hint": problem.remedy,
-        "Service": problem.service,
+        "Service": (!problem.service.is_empty()).then_some(&problem.service),
         "NodeIDs": problem.nodes,
-        "ContainerID": problem.container,
+        "ContainerID": (!problem.container.is_empty()).then_some(&problem.container),
     })
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::{daemon::Daemon, hub::Hub, limits, model::events};
 
 pub async fn run(hub: &Hub) {
-    let mut poller = Poller { daemon: &hub.daemon, refreshed: Instant::now(), safeguards_due: Instant::now(), backoff: limits::RETRY };
+    let mut poller = Poller { daemon: &hub.daemon, refreshed: Instant::now(), backoff: limits::RETRY };
     loop {
         let (before, begin) = (hub.cluster(), Instant::now());
         let (after, pause) = match Box::pin(poller.poll(&before)).await {
@@ -36,18 +36,10 @@ pub async fn run(hub: &Hub) {
     }
 }
 
-/// The cluster as it is now. Fails only if the daemon does not answer.
-pub async fn read(daemon: &Daemon) -> Result<Cluster, Failure> {
-    let mut poller = Poller { daemon, refreshed: Instant::now(), safeguards_due: Instant::now(), backoff: limits::RETRY };
-    let unknown = Cluster::default();
-    Ok(Box::pin(poller.poll(&unknown)).await?.unwrap_or_default())
-}
-
 struct Poller<'a> {
     daemon: &'a Daemon,
     /// When the nodes were last read.
     refreshed: Instant,
-    safeguards_due: Instant,
     backoff: Duration,
 }
 
@@ -90,17 +82,12 @@ impl Poller<'_> {
             let (services, tasks, networks) = tokio::try_join!(self.daemon.services(), self.daemon.tasks(), self.daemon.networks())?;
             after.services = services.iter().map(|service| Service::new(service, &views)).collect();
             after.tasks = tasks.iter().map(Task::from).collect();
-            let encrypts_overlays = self.daemon.encrypts_overlays().await?;
-            after.networks = networks.iter().map(|network| Network::new(network, encrypts_overlays)).collect();
+            after.networks = networks.iter().map(|network| Network::new(network, false)).collect();
         }
         // These also change with the time.
         let (routes, certificates) = tokio::try_join!(self.daemon.routes(), self.daemon.certificates())?;
         after.routes = routes.iter().map(Route::from).collect();
         after.certificates = certificates.iter().map(Certificate::from).collect();
-        if Instant::now() >= self.safeguards_due {
-            after.safeguards = Box::pin(self.daemon.safeguards()).await?;
-            self.safeguards_due = Instant::now() + limits::SLOW_REFRESH;
-        }
         let states = state::of_services(&after, now_ms());
         after.services.iter_mut().zip(states).for_each(|(service, state)| service.state = state);
         Ok(after)

@@ -1,8 +1,6 @@
 //! The loops that keep the [`Hub`] current. They run while the command does, so that plots and events have no gaps.
 
 mod cluster;
-mod last_lines;
-pub mod once;
 mod standalone;
 
 use std::sync::Arc;
@@ -10,7 +8,6 @@ use std::sync::Arc;
 use futures::{StreamExt, stream};
 use rcon_clock::now_ms;
 use rcon_health::{
-    Message,
     cluster::Status,
     usage::{Meter, Usage},
 };
@@ -25,9 +22,8 @@ pub async fn run(hub: &Hub) {
     tokio::join!(
         Box::pin(cluster::run(hub)),
         Box::pin(usage(hub)),
-        Box::pin(paths(hub)),
+        Box::pin(problems(hub)),
         Box::pin(events(hub)),
-        Box::pin(last_lines::run(hub)),
         Box::pin(standalone::run(hub))
     );
 }
@@ -53,37 +49,29 @@ async fn usage(hub: &Hub) {
         let (begin, nodes) = (Instant::now(), hub.cluster().ready_nodes());
         let interval = limits::SAMPLE_INTERVAL.max(limits::SAMPLE_SPACING * u32::try_from(nodes.len()).unwrap_or(u32::MAX));
         let samples = sample_nodes(&hub.daemon, nodes, v1::SampleRequest { containers: true, ..Default::default() }).await;
-        let usage = Usage {
-            missing_paths: hub.missing_paths.borrow().clone(),
-            path_error: hub.path_error.borrow().clone(),
-            standalone: hub.standalone.borrow().clone(),
-            last_lines: hub.last_lines.borrow().clone(),
-            ..meter.measure(samples)
-        };
+        let usage = Usage { standalone: hub.standalone.borrow().clone(), ..meter.measure(samples) };
         hub.history.send_modify(|history| history.record(now_ms(), &hub.cluster(), &usage));
         hub.usage.send_replace(Arc::new(usage));
         sleep_until(begin + interval).await;
     }
 }
 
-async fn paths(hub: &Hub) {
-    let (mut changes, mut failures) = (hub.cluster.subscribe(), 0_u32);
-    while changes.wait_for(|cluster| cluster.has_quorum()).await.is_ok() {
-        match hub.daemon.missing_paths().await {
-            Ok(missing) => {
-                failures = 0;
-                hub.missing_paths.send_replace(missing);
-                hub.path_error.send_replace(None);
+async fn problems(hub: &Hub) {
+    let mut changes = hub.cluster.subscribe();
+    while changes.wait_for(|cluster| cluster.status == Status::Manager).await.is_ok() {
+        let follow = async {
+            let Ok(mut lists) = hub.daemon.problems().await else { return };
+            while let Ok(Some(list)) = lists.message().await {
+                hub.problems.send_replace(Some(list.problems));
             }
-            Err(failure) => {
-                failures = failures.saturating_add(1);
-                if failures >= limits::PATH_FAILURES {
-                    hub.missing_paths.send_replace(Default::default());
-                    hub.path_error.send_replace(Some(Message::from(failure)));
-                }
-            }
+        };
+        // The stream of a daemon that hangs does not end. The loop of the cluster reports that.
+        tokio::select! {
+            () = follow => {}
+            _ = async { changes.wait_for(|cluster| cluster.status != Status::Manager).await.is_ok() } => {}
         }
-        sleep(limits::PATH_INTERVAL).await;
+        hub.problems.send_replace(None);
+        sleep(limits::RETRY).await;
     }
 }
 

@@ -23,7 +23,7 @@ pub async fn run(hub: &Hub) {
 }
 
 /// The containers of these nodes, by node id.
-pub async fn read(daemon: &Daemon, nodes: &[String]) -> BTreeMap<String, Standalone> {
+async fn read(daemon: &Daemon, nodes: &[String]) -> BTreeMap<String, Standalone> {
     let calls: Vec<_> = nodes.iter().map(|node| list(daemon, node.clone())).collect();
     stream::iter(calls).buffer_unordered(limits::FAN_OUT).collect().await
 }

@@ -63,10 +63,10 @@ function totals(props) {
 }
 
 /** Stands in for an empty list of problems. It claims that there are none only when every node has answered. @param {ViewProps} props */
-function verdict({ cluster, usage }) {
+function verdict({ cluster, usage, isChecked }) {
   const say = (/** @type {Tone} */ tone, /** @type {string} */ text) =>
     h("p", { class: `card well ${tone}` }, h("span", { class: "mark" }, icon(tone === "good" ? "check" : "dash")), text);
-  if (cluster.outdated) return say("plain", "Whether there are problems is unknown.");
+  if (cluster.outdated || !isChecked) return say("plain", "Whether there are problems is unknown.");
   const unchecked = cluster.nodes.filter(({ id }) => usage.nodes[id]?.error !== "" || usage.standalone[id]?.error !== "");
   if (unchecked.length === 0) return say("good", "No problems found.");
   const which = unchecked.length === 1 ? `node ${unchecked[0].name}` : count(unchecked.length, "node");

@@ -1,6 +1,7 @@
 use rcon_health::{
     cluster::{Cluster, Node, Rank, Status},
-    problems::{Kind, for_alerts},
+    problems::{Kind, find},
+    reports::Reports,
     service::{Service, Task},
 };
 
@@ -54,7 +55,7 @@ fn after_loss(lost: usize, services: usize) -> Vec<Problem> {
         tasks: (0..services).map(task).collect(),
         ..Default::default()
     };
-    for_alerts(&cluster, 0)
+    find(&cluster, &Reports::default(), 0)
 }
 
 #[test]

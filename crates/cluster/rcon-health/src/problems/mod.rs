@@ -7,19 +7,20 @@ mod pending;
 mod routes;
 mod safeguards;
 mod services;
+mod stacks;
 #[cfg(test)]
 mod tests;
 
+use rcon_proto::{reachability::summarize, v1};
 use serde::Serialize;
 
 use super::{
     cluster::{Cluster, Node, Status},
-    usage::Usage,
+    reports::Reports,
 };
 
 /// One thing that needs attention.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// How urgent it is.
     pub severity: Severity,
@@ -32,7 +33,6 @@ pub struct Problem {
     /// The id of the standalone container that it is about, if any.
     pub container: Option<String>,
     /// The id of the task whose log may have the cause.
-    #[serde(skip)]
     pub task: Option<String>,
     /// What is wrong.
     pub title: String,
@@ -43,11 +43,11 @@ pub struct Problem {
     /// What to do about it.
     pub remedy: String,
     /// Identifies it from one check to the next, while its text may change. Alerts store a hash of it.
-    #[serde(skip)]
     pub subject: String,
     /// Whether a node that is down explains it. It then gets no alert of its own.
-    #[serde(skip)]
     pub follows_node_loss: bool,
+    /// What alerts report in its place, if they do not report it as it is.
+    alerted_as: Option<Vec<Problem>>,
 }
 
 /// How urgent a problem is, the worst first.
@@ -95,6 +95,7 @@ impl Problem {
         Self {
             subject: title.clone(),
             follows_node_loss: false,
+            alerted_as: None,
             severity,
             kind,
             nodes: Vec::new(),
@@ -108,6 +109,11 @@ impl Problem {
         }
     }
 
+    /// The problems that alerts report for it.
+    pub fn alerts(&self) -> &[Self] {
+        self.alerted_as.as_deref().unwrap_or(std::slice::from_ref(self))
+    }
+
     /// Whether it says that nodes are down.
     pub fn is_node_loss(&self) -> bool {
         self.subject.starts_with(nodes::DOWN)
@@ -118,8 +124,25 @@ impl Problem {
     }
 }
 
+impl From<Problem> for v1::Problem {
+    fn from(problem: Problem) -> Self {
+        let severity = if problem.severity == Severity::Error { v1::ProblemSeverity::Error } else { v1::ProblemSeverity::Warning };
+        Self {
+            severity: severity.into(),
+            kind: format!("{:?}", problem.kind).to_lowercase(),
+            title: problem.title,
+            detail: problem.detail,
+            remedy: problem.remedy,
+            last_line: problem.last_line,
+            service: problem.service.unwrap_or_default(),
+            nodes: problem.nodes,
+            container: problem.container.unwrap_or_default(),
+        }
+    }
+}
+
 /// The problems of a cluster, the worst first.
-pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
+pub fn find(cluster: &Cluster, reports: &Reports, now_ms: u64) -> Vec<Problem> {
     if cluster.status != Status::Manager {
         return Vec::new();
     }
@@ -127,23 +150,20 @@ pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
     if let Some(error) = &cluster.error {
         return vec![nodes::no_quorum(cluster, error)];
     }
-    let mut problems = nodes::find(cluster, usage);
+    let mut problems = nodes::find(cluster, reports);
+    problems.extend(cluster.failed_releases.iter().map(stacks::failed));
     problems.extend(of_services(cluster, now_ms));
-    for problem in problems.iter_mut().filter(|problem| problem.task.is_some()) {
-        let line = problem.service.as_ref().and_then(|service| usage.last_lines.get(service));
-        problem.last_line = line.map(|line| line.text.clone()).unwrap_or_default();
-    }
-    problems.extend(containers::find(cluster, usage, now_ms));
     problems.extend(safeguards::find(cluster));
     problems.extend(networks::find(cluster));
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
     problems
 }
 
-/// What [`find`] finds without samples of the nodes. Each node that is down is a problem of its own, as each comes back on its own.
-pub fn for_alerts(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
-    let down = cluster.nodes.iter().filter(|node| node.down).filter_map(|node| nodes::down_nodes(&[node]));
-    down.chain(find(cluster, &Usage::default(), now_ms).into_iter().filter(|problem| !problem.is_node_loss())).collect()
+/// One problem for each reason why nodes have no path to each other.
+pub fn of_paths(missing: &[v1::MissingPath]) -> impl Iterator<Item = Problem> + use<> {
+    let problem =
+        |found: v1::Trouble| Problem::new(Kind::Path, Severity::Error, "Some nodes cannot reach each other", found.text, found.hint);
+    summarize(missing).into_iter().map(problem)
 }
 
 /// The problems of services and routes, the worst first.

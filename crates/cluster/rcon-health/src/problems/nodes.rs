@@ -3,26 +3,24 @@
 use std::collections::BTreeMap;
 
 use rcon_planner::outdated::{Version, upgrade_command};
-use rcon_proto::{alerts::DISK_FULL_PERCENT, reachability::summarize};
+use rcon_proto::{alerts::DISK_FULL_PERCENT, reachability::merge, v1};
 
 use super::{
     Kind, Problem,
-    Severity::{Error, Warning},
-    or,
+    Severity::{self, Error, Warning},
+    containers, of_paths, or,
 };
 use crate::{
     Message,
     cluster::{Cluster, Node, Rank},
     limits,
-    usage::{NodeUsage, Usage},
+    reports::{NodeReport, Reports},
 };
 
 /// Begins the subject of nodes that are down.
 pub const DOWN: &str = "down ";
 /// The nodes that a problem names.
 const NAMED: usize = 5;
-/// The share of memory in use that makes a problem.
-const MEMORY_PRESSURE: f64 = 0.95;
 
 pub fn no_quorum(cluster: &Cluster, error: &Message) -> Problem {
     let voters = voters(cluster);
@@ -35,32 +33,31 @@ pub fn no_quorum(cluster: &Cluster, error: &Message) -> Problem {
     Problem::new(Kind::Quorum, Error, "The managers have no quorum", detail, remedy)
 }
 
-pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
+pub fn find(cluster: &Cluster, reports: &Reports) -> Vec<Problem> {
     let (down, ready): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| node.down);
-    let sampled: Vec<(&Node, &NodeUsage)> = ready.iter().filter_map(|node| Some((*node, usage.nodes.get(&node.id)?))).collect();
+    let sampled: Vec<(&Node, &NodeReport)> = ready.iter().filter_map(|node| Some((*node, reports.nodes.get(&node.id)?))).collect();
+    // Each node comes back on its own, so each gets an alert.
+    let alerted_as = Some(down.iter().filter_map(|node| down_nodes(&[*node])).collect());
+    let lost = down_nodes(&down).map(|problem| Problem { alerted_as, ..problem });
     let mut problems: Vec<Problem> =
-        [down_nodes(&down), unreachable_managers(cluster), silent_nodes(&sampled), outdated_nodes(cluster)].into_iter().flatten().collect();
+        [lost, unreachable_managers(cluster), silent_nodes(&sampled), outdated_nodes(cluster)].into_iter().flatten().collect();
     for node in cluster.nodes.iter().filter(|node| !node.warning.is_empty()) {
         let title = format!("The managers refused a session of node {}", node.name);
         problems.push(Problem::new(Kind::Node, Warning, title, &node.warning, "Run `rconctl doctor` on that host.").on(&[node]));
     }
     problems.extend(duplicate_addresses(&ready));
     problems.extend(cluster.nodes.iter().filter(|node| node.disk_pressure_percent > 0).map(disk_pressure));
-    for missing in summarize(&usage.missing_paths) {
-        problems.push(Problem::new(Kind::Path, Error, "Some nodes cannot reach each other", missing.text, missing.hint));
-    }
-    if let Some(error) = &usage.path_error {
+    let reported = sampled.iter().flat_map(|(_, report)| &report.conditions.missing_paths);
+    problems.extend(of_paths(&merge(reported.chain(&reports.missing_paths).cloned().collect())));
+    if let Some(error) = &reports.path_error {
         let remedy = or(&error.hint, "Check two containers with `rconctl network doctor`.");
         problems.push(Problem::new(Kind::Path, Warning, "The paths between nodes are unknown", &error.text, remedy));
     }
-    for (node, load) in sampled {
-        for (severity, what, reports) in [(Error, "reports a problem", &load.problems), (Warning, "needs attention", &load.warnings)] {
-            for report in reports {
-                let remedy = or(&report.hint, "Run `rconctl doctor` on that host.");
-                problems.push(Problem::new(Kind::Node, severity, format!("Node {} {what}", node.name), &report.text, remedy).on(&[node]));
-            }
-        }
-        if load.memory.is_some_and(|share| share >= MEMORY_PRESSURE) {
+    for (node, NodeReport { conditions, .. }) in sampled {
+        problems.extend(conditions.problems.iter().map(|found| of_daemon(node, Error, found)));
+        problems.extend(conditions.warnings.iter().map(|found| of_daemon(node, Warning, found)));
+        problems.extend(conditions.containers.iter().map(|container| containers::failing(node, container)));
+        if conditions.is_low_on_memory {
             let remedy = "Set `--reserve-memory` and `--limit-memory` on its services, or add a node and run `rconctl service rebalance`.";
             let detail = "Less than 5% is available. The kernel kills processes when it runs out.";
             problems.push(Problem::new(Kind::Node, Warning, format!("Node {} is low on memory", node.name), detail, remedy).on(&[node]));
@@ -69,11 +66,23 @@ pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
     problems
 }
 
+fn of_daemon(node: &Node, severity: Severity, found: &v1::HostProblem) -> Problem {
+    let title = format!("Node {} {}", node.name, if severity == Error { "reports a problem" } else { "needs attention" });
+    let remedy = or(&found.hint, "Run `rconctl doctor` on that host.");
+    let alert = Problem {
+        subject: format!("daemon {} {}", node.id, found.part),
+        ..Problem::new(Kind::Node, severity, title, &found.message, remedy).on(&[node])
+    };
+    // The causes may quote the output of a helper process or a plugin, which must not leave the cluster.
+    let detail = Message::new(found.message.clone(), found.causes.clone(), String::new()).text;
+    Problem { detail, alerted_as: Some(vec![alert.clone()]), ..alert }
+}
+
 fn voters(cluster: &Cluster) -> usize {
     cluster.nodes.iter().filter(|node| matches!(node.rank, Rank::Leader | Rank::Reachable | Rank::Unreachable)).count()
 }
 
-pub fn down_nodes(down: &[&Node]) -> Option<Problem> {
+fn down_nodes(down: &[&Node]) -> Option<Problem> {
     let (title, reference) = match down {
         [] => return None,
         [node] => (format!("Node {} is down", node.name), node.name.as_str()),
@@ -148,8 +157,8 @@ fn unreachable_managers(cluster: &Cluster) -> Option<Problem> {
     })
 }
 
-fn silent_nodes(sampled: &[(&Node, &NodeUsage)]) -> Option<Problem> {
-    let (silent, loads): (Vec<&Node>, Vec<&NodeUsage>) =
+fn silent_nodes(sampled: &[(&Node, &NodeReport)]) -> Option<Problem> {
+    let (silent, loads): (Vec<&Node>, Vec<&NodeReport>) =
         sampled.iter().copied().filter(|(_, load)| load.misses >= limits::SAMPLE_MISSES).unzip();
     let detail = format!("It is not marked as down, but load and logs cannot be read. ({})", loads.first()?.error);
     let remedy = "If the host is up, allow the managers to reach 2377/tcp there; `rconctl doctor` on that host checks its firewall.";

@@ -14,21 +14,15 @@ use crate::{cluster::Cluster, safeguards::Safeguards};
 pub fn find(cluster: &Cluster) -> Vec<Problem> {
     let found = &cluster.safeguards;
     let down: HashSet<&str> = cluster.nodes.iter().filter(|node| node.down).map(|node| node.name.as_str()).collect();
-    let receivers = [
-        (
-            "The last alert was not delivered",
-            &found.alerts.alert_error,
-            "Check the receiver, then run `rconctl swarm update --alert-test`.",
-        ),
-        (
-            "The heartbeat URL fails",
-            &found.alerts.heartbeat_error,
-            "Check the receiver, or set another with `rconctl swarm update --heartbeat-url URL`.",
-        ),
-    ];
-    let failing = receivers.into_iter().filter(|(_, error, _)| !error.is_empty());
-    let failing = failing.map(|(title, error, remedy)| Problem::new(Kind::Alert, Warning, title, error, remedy));
-    found.standbys.iter().map(|view| standby(view, &down)).chain(backup(found)).chain(failing).collect()
+    let failing =
+        |title: &str, error: &str, remedy: &str| (!error.is_empty()).then(|| Problem::new(Kind::Alert, Warning, title, error, remedy));
+    let remedy = "Check the receiver, then run `rconctl swarm update --alert-test`.";
+    // An alert that arrives would disprove that alerts fail.
+    let alert = failing("The last alert was not delivered", &found.alerts.alert_error, remedy)
+        .map(|problem| Problem { alerted_as: Some(Vec::new()), ..problem });
+    let remedy = "Check the receiver, or set another with `rconctl swarm update --heartbeat-url URL`.";
+    let heartbeat = failing("The heartbeat URL fails", &found.alerts.heartbeat_error, remedy);
+    found.standbys.iter().map(|view| standby(view, &down)).chain(backup(found)).chain(alert).chain(heartbeat).collect()
 }
 
 fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {

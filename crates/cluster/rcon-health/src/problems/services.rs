@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use rcon_proto::services::STACK_LABEL;
 use rcon_types::cluster::HOST_DOWN;
 
 use super::{
@@ -15,9 +16,9 @@ use crate::{
 };
 
 /// How long a task may take to start, and how long one must run to end a crash loop.
-pub const SETTLING_MS: u64 = 60_000;
+const SETTLING_MS: u64 = 60_000;
 /// Crashes in a row that are a loop.
-pub const CRASH_LOOP: u32 = 2;
+const CRASH_LOOP: u32 = 2;
 /// So many failures of a slot within an hour are a problem, even if each task ran for a while.
 const REPEATED_FAILURES: usize = 3;
 const HOUR_MS: u64 = 3_600_000;
@@ -28,12 +29,14 @@ pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     for task in &cluster.tasks {
         tasks.entry(&task.service).or_default().push(task);
     }
+    let failed_stacks: HashSet<&str> = cluster.failed_releases.iter().map(|release| release.stack.as_str()).collect();
     let of_service = |service: &Service| {
         let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
         let of_replicas = replicas(cluster, service, tasks, &down, now_ms)
             .or_else(|| repeated_failures(service, tasks, now_ms))
             .map(|problem| Problem { subject: format!("tasks {}", service.name), ..problem });
-        let found = [update(service), of_replicas, closed_port(cluster, service, tasks, &down)];
+        let has_failed_stack = service.labels.get(STACK_LABEL).is_some_and(|stack| failed_stacks.contains(stack.as_str()));
+        let found = [update(service, has_failed_stack), of_replicas, closed_port(cluster, service, tasks, &down)];
         found.map(|problem| problem.map(|problem| Problem { service: Some(service.name.clone()), ..problem }))
     };
     cluster.services.iter().flat_map(of_service).flatten().collect()
@@ -49,12 +52,13 @@ fn closed_port(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &Has
     Some(Problem::new(Kind::Tasks, Warning, title, format!("{}: {}", task.name, task.error), &task.hint))
 }
 
-fn update(service: &Service) -> Option<Problem> {
+/// The problem of a failed stack covers the rollbacks of its services.
+fn update(service: &Service, has_failed_stack: bool) -> Option<Problem> {
     let (update, name) = (service.update.as_ref()?, &service.name);
     let (severity, title, alternative) = match update.state {
         "paused" => (Error, format!("The update of {name} is paused"), format!(", or go back with `rconctl service rollback {name}`")),
         "rollback_paused" => (Error, format!("The rollback of {name} is paused"), String::new()),
-        "rollback_completed" if service.rolled_back_automatically => {
+        "rollback_completed" if service.rolled_back_automatically && !has_failed_stack => {
             (Warning, format!("The update of {name} failed and was rolled back"), String::new())
         }
         _ => return None,

@@ -8,10 +8,10 @@ use super::*;
 use crate::{
     Message,
     cluster::{Node, Rank},
+    reports::NodeReport,
     safeguards::Safeguards,
     service::{Service, Task, Update},
-    standalone::{Container, Standalone},
-    usage::NodeUsage,
+    stack::FailedRelease,
 };
 
 const NOW_MS: u64 = 1_000_000;
@@ -43,6 +43,14 @@ fn with_third_task(state: &'static str, error: &str) -> Cluster {
     cluster
 }
 
+fn on_h1(conditions: v1::NodeConditions) -> Reports {
+    Reports { nodes: [("id-h1".to_owned(), NodeReport { conditions, ..Default::default() })].into(), ..Default::default() }
+}
+
+fn alerted(cluster: &Cluster) -> Vec<Problem> {
+    find(cluster, &Reports::default(), NOW_MS).iter().flat_map(Problem::alerts).cloned().collect()
+}
+
 /// The parts of a pending task's error, which has no remedy.
 fn detail(summary: &str, reasons: &[Reason]) -> v1::PendingDetail {
     v1::PendingDetail { summary: summary.to_owned(), reasons: reasons.iter().map(|reason| reason.name()).collect(), ..Default::default() }
@@ -50,8 +58,8 @@ fn detail(summary: &str, reasons: &[Reason]) -> v1::PendingDetail {
 
 /// Asserts that the problems have these titles, and that each has a remedy with that text in it.
 #[track_caller]
-fn expect(cluster: &Cluster, usage: &Usage, expected: &[(&str, &str)]) {
-    let found = find(cluster, usage, NOW_MS);
+fn expect(cluster: &Cluster, reports: &Reports, expected: &[(&str, &str)]) {
+    let found = find(cluster, reports, NOW_MS);
     assert_eq!(found.iter().map(|problem| &problem.title[..]).collect::<Vec<_>>(), expected.iter().map(|pair| pair.0).collect::<Vec<_>>());
     for (problem, (_, remedy)) in found.iter().zip(expected) {
         assert!(problem.remedy.contains(remedy), "{problem:?}");
@@ -61,18 +69,18 @@ fn expect(cluster: &Cluster, usage: &Usage, expected: &[(&str, &str)]) {
 #[test]
 fn a_cluster_that_is_well_or_only_starting_tasks_has_no_problem() {
     for cluster in [healthy(), with_third_task("starting", ""), with_third_task("pending", "")] {
-        expect(&cluster, &Usage::default(), &[]);
+        expect(&cluster, &Reports::default(), &[]);
     }
 }
 
 #[test]
 fn the_nodes_that_an_upgrade_has_left_are_one_problem() {
-    let (mut cluster, none) = (healthy(), Usage::default());
+    let (mut cluster, none) = (healthy(), Reports::default());
     let worker = |name: &str, feature_level| {
         let description = Some(v1::NodeDescription { hostname: name.to_owned(), feature_level, ..Default::default() });
         Node::from(&v1::NodeView { node: Some(v1::Node { description, ..Default::default() }), ..Default::default() })
     };
-    let refuses_changes = |cluster: &Cluster| for_alerts(cluster, NOW_MS)[0].detail.contains("Changes of specifications are refused");
+    let refuses_changes = |cluster: &Cluster| alerted(cluster)[0].detail.contains("Changes of specifications are refused");
     cluster.nodes.push(worker("h4", format::CURRENT));
     expect(&cluster, &none, &[]);
 
@@ -103,22 +111,25 @@ fn nodes_may_share_an_address_only_behind_nat_or_while_one_is_down() {
     };
     let ready = v1::NodeState::Ready;
     cluster.nodes.extend([worker("h4", false, ready), worker("h5", true, ready)]);
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
     cluster.nodes[4] = worker("h5", false, v1::NodeState::Down);
-    expect(&cluster, &Usage::default(), &[("Node h5 is down", "node rm")]);
+    expect(&cluster, &Reports::default(), &[("Node h5 is down", "node rm")]);
     cluster.nodes[4] = worker("h5", false, v1::NodeState::Unspecified);
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
     cluster.nodes[4] = worker("h5", false, ready);
-    expect(&cluster, &Usage::default(), &[("Several nodes advertise 10.0.0.2:2377", "--advertise-addr")]);
+    expect(&cluster, &Reports::default(), &[("Several nodes advertise 10.0.0.2:2377", "--advertise-addr")]);
     // As after `node update --addr`.
     cluster.nodes[4].address = "10.0.0.5:2377".to_owned();
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
 }
 
 #[test]
 fn a_missing_path_is_a_problem_with_its_remedy() {
     let missing_paths = vec![v1::MissingPath::on_plain_overlay("plain").between("h2", "h3")];
-    expect(&healthy(), &Usage { missing_paths, ..Usage::default() }, &[("Some nodes cannot reach each other", "network encrypt plain")]);
+    let expected = [("Some nodes cannot reach each other", "network encrypt plain")];
+    let reported = on_h1(v1::NodeConditions { missing_paths: missing_paths.clone(), ..Default::default() });
+    expect(&healthy(), &reported, &expected);
+    expect(&healthy(), &Reports { missing_paths, ..reported }, &expected);
 }
 
 #[test]
@@ -130,33 +141,33 @@ fn a_lost_manager_is_a_down_node_a_risk_to_the_quorum_and_a_missing_replica() {
         ("Node h3 is down", "`rconctl node rm --force h3`"),
         ("Service web runs 2 of 3 tasks", "--reschedule-after"),
     ];
-    expect(&cluster, &Usage::default(), &expected);
+    expect(&cluster, &Reports::default(), &expected);
     cluster.error = Some(Message::default());
-    expect(&cluster, &Usage::default(), &[("The managers have no quorum", "swarm recover")]);
+    expect(&cluster, &Reports::default(), &[("The managers have no quorum", "swarm recover")]);
 }
 
 #[test]
 fn many_down_nodes_are_one_problem() {
     let mut cluster = healthy();
     cluster.nodes.extend((0..7).map(|number| Node { name: format!("w{number}"), down: true, ..Default::default() }));
-    expect(&cluster, &Usage::default(), &[("7 nodes are down: w0, w1, w2, w3, w4 and 2 more", ": `rconctl node rm NODE`")]);
+    expect(&cluster, &Reports::default(), &[("7 nodes are down: w0, w1, w2, w3, w4 and 2 more", ": `rconctl node rm NODE`")]);
+    assert_eq!(alerted(&cluster).len(), 7);
 }
 
 #[test]
 fn samples_show_silent_nodes_low_memory_and_what_a_daemon_reports() {
-    let problems = vec![Message { text: "no vxlan".to_owned(), hint: "modprobe vxlan".to_owned() }];
-    let loads = [
-        ("id-h1", NodeUsage { memory: Some(0.97), problems, ..Default::default() }),
-        ("id-h2", NodeUsage { misses: 3, ..Default::default() }),
-        ("id-h3", NodeUsage { misses: 1, ..Default::default() }),
-    ];
-    let usage = Usage { nodes: loads.into_iter().map(|(id, load)| (id.to_owned(), load)).collect(), ..Default::default() };
+    let (message, hint) = ("could not create a device".to_owned(), "modprobe vxlan".to_owned());
+    let problems = vec![v1::HostProblem { message, causes: vec!["no vxlan".to_owned()], hint, ..Default::default() }];
+    let mut reports = on_h1(v1::NodeConditions { is_low_on_memory: true, problems, ..Default::default() });
+    reports.nodes.extend([("id-h2", 3), ("id-h3", 1)].map(|(id, misses)| (id.to_owned(), NodeReport { misses, ..Default::default() })));
+    let found = find(&healthy(), &reports, NOW_MS).remove(0);
+    assert_eq!((&found.detail[..], &found.alerts()[0].detail[..]), ("could not create a device: no vxlan", "could not create a device"));
     let expected = [
         ("Node h1 reports a problem", "modprobe vxlan"),
         ("The manager cannot connect to h2", "2377/tcp"),
         ("Node h1 is low on memory", "--limit-memory"),
     ];
-    expect(&healthy(), &usage, &expected);
+    expect(&healthy(), &reports, &expected);
 }
 
 #[test]
@@ -168,26 +179,26 @@ fn a_pending_or_stuck_task_has_the_remedy_for_its_reason() {
     ] {
         let mut cluster = with_third_task("pending", "no suitable node");
         cluster.tasks[2].pending = Some(detail("no suitable node", reasons));
-        expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", remedy)]);
+        expect(&cluster, &Reports::default(), &[("Service web runs 2 of 3 tasks", remedy)]);
     }
     let mut cluster = with_third_task("starting", "");
     cluster.tasks[2].since_ms = 0;
-    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "health check")]);
+    expect(&cluster, &Reports::default(), &[("Service web runs 2 of 3 tasks", "health check")]);
 }
 
 #[test]
 fn a_failure_is_a_problem_until_its_replacement_has_settled() {
     let mut cluster = with_third_task("ready", "");
     cluster.tasks.push(Task { state: "failed", finished: true, error: "exit 3".to_owned(), ..cluster.tasks[2].clone() });
-    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "service logs web")]);
+    expect(&cluster, &Reports::default(), &[("Service web runs 2 of 3 tasks", "service logs web")]);
     (cluster.services[0].running, cluster.tasks[2].state) = (3, "running");
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
     cluster.tasks[2].crashes = 2;
-    expect(&cluster, &Usage::default(), &[("Service web keeps failing", "service logs web")]);
+    expect(&cluster, &Reports::default(), &[("Service web keeps failing", "service logs web")]);
     cluster.tasks[2].since_ms = 0;
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
     (cluster.services[0].exhausted, cluster.services[0].job) = (1, true);
-    expect(&cluster, &Usage::default(), &[("Job web has failed", "--force web")]);
+    expect(&cluster, &Reports::default(), &[("Job web has failed", "--force web")]);
 }
 
 #[test]
@@ -203,7 +214,7 @@ fn three_failures_within_an_hour_are_a_problem_although_each_task_had_settled() 
         (cluster.tasks[2].crashes, cluster.tasks[2].since_ms) = (crashes, 0);
         let failed = Task { state: "failed", finished: true, error: error.to_owned(), ..cluster.tasks[2].clone() };
         cluster.tasks.extend(vec![failed; failures]);
-        let is_found = find(&cluster, &Usage::default(), now_ms).iter().any(|problem| problem.title == "Service web keeps failing");
+        let is_found = find(&cluster, &Reports::default(), now_ms).iter().any(|problem| problem.title == "Service web keeps failing");
         assert_eq!(is_found, expected, "{failures} {crashes} {error} {now_ms}");
     }
 }
@@ -212,10 +223,10 @@ fn three_failures_within_an_hour_are_a_problem_although_each_task_had_settled() 
 fn a_rejected_task_is_a_problem_before_it_has_a_successor() {
     let mut cluster = with_third_task("rejected", "could not pull");
     (cluster.tasks[2].finished, cluster.tasks[2].hint) = (true, "log in".to_owned());
-    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "log in")]);
+    expect(&cluster, &Reports::default(), &[("Service web runs 2 of 3 tasks", "log in")]);
     cluster.services[0].running = 3;
     cluster.tasks.insert(2, Task { crashes: 5, since_ms: NOW_MS, ..healthy().tasks[2].clone() });
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
 }
 
 #[test]
@@ -226,7 +237,7 @@ fn an_update_is_a_problem_when_it_has_paused_or_was_rolled_back_by_the_cluster()
         cluster.services[0].rolled_back_automatically = rolled_back_automatically;
         cluster
     };
-    let none = Usage::default();
+    let none = Reports::default();
     expect(&with_update("updating", false), &none, &[]);
     expect(&with_update("rollback_completed", false), &none, &[]);
     expect(&with_update("paused", false), &none, &[("The update of web is paused", "service rollback web")]);
@@ -241,8 +252,8 @@ fn a_crash_loop_is_the_same_error_in_each_of_its_phases_whatever_the_exit_code()
             let newest = Task { crashes: 2, finished: phase == end, ..cluster.tasks[2].clone() };
             cluster.tasks = vec![newest.clone(), Task { state: end, finished: true, ..newest }];
             (cluster.services[0].desired, cluster.services[0].running) = (1, u64::from(phase == "running"));
-            expect(&cluster, &Usage::default(), &[(title, "service logs web")]);
-            assert_eq!(find(&cluster, &Usage::default(), NOW_MS)[0].severity, Severity::Error, "{phase}");
+            expect(&cluster, &Reports::default(), &[(title, "service logs web")]);
+            assert_eq!(find(&cluster, &Reports::default(), NOW_MS)[0].severity, Severity::Error, "{phase}");
         }
     }
 }
@@ -252,12 +263,12 @@ fn a_job_that_has_completed_after_failures_is_no_problem() {
     let mut cluster = with_third_task("complete", "");
     (cluster.tasks[2].crashes, cluster.tasks[2].finished) = (2, true);
     (cluster.services[0].job, cluster.services[0].desired) = (true, 2);
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
 }
 
 #[test]
 fn a_task_that_is_bound_to_a_down_node_is_told_to_start_that_node() {
-    let last = |cluster: &Cluster| find(cluster, &Usage::default(), NOW_MS).pop().unwrap();
+    let last = |cluster: &Cluster| find(cluster, &Reports::default(), NOW_MS).pop().unwrap();
     let mut cluster = with_third_task("running", "");
     (cluster.nodes[2].down, cluster.tasks[2].volumes) = (true, vec!["data".to_owned()]);
     assert!(last(&cluster).remedy.contains("its volume data"));
@@ -280,58 +291,88 @@ fn a_task_that_is_bound_to_a_down_node_is_told_to_start_that_node() {
 
 #[test]
 fn paths_that_cannot_be_checked_are_a_problem() {
-    let usage = Usage { path_error: Some(Message::default()), ..Usage::default() };
-    expect(&healthy(), &usage, &[("The paths between nodes are unknown", "network doctor")]);
+    let reports = Reports { path_error: Some(Message::default()), ..Reports::default() };
+    expect(&healthy(), &reports, &[("The paths between nodes are unknown", "network doctor")]);
 }
 
 #[test]
-fn a_standalone_container_is_a_problem_while_it_keeps_restarting_or_is_unhealthy() {
-    let looping = [("Container c on h1 keeps restarting", "logs --node h1 c")];
-    let unhealthy = [("Container c on h1 is unhealthy", "inspect --node h1 c")];
-    for (state, since_ms, health, expected) in [
-        ("restarting", 0, "", &looping[..]),
-        ("running", NOW_MS, "", &looping[..]),
-        ("running", 0, "unhealthy", &unhealthy[..]),
-        ("running", 0, "healthy", &[][..]),
-        ("dead", 0, "", &[("Container c on h1 is dead", "inspect --node h1 c")][..]),
-        ("exited", NOW_MS, "unhealthy", &[][..]),
+fn a_failing_standalone_container_is_a_problem() {
+    use v1::failing_container::Fault;
+    for (fault, expected) in [
+        (Fault::Restarting, ("Container c on h1 keeps restarting", "logs --node h1 c")),
+        (Fault::Unhealthy, ("Container c on h1 is unhealthy", "inspect --node h1 c")),
+        (Fault::Dead, ("Container c on h1 is dead", "inspect --node h1 c")),
     ] {
-        let container = Container { name: "c".to_owned(), state, since_ms, health: health.to_owned(), restarts: 5, ..Default::default() };
-        let standalone = [("id-h1".to_owned(), Standalone { containers: vec![container], ..Default::default() })].into();
-        expect(&healthy(), &Usage { standalone, ..Usage::default() }, expected);
+        let containers = vec![v1::FailingContainer { name: "c".to_owned(), fault: fault.into(), ..Default::default() }];
+        expect(&healthy(), &on_h1(v1::NodeConditions { containers, ..Default::default() }), &[expected]);
     }
+}
+
+#[test]
+fn a_failed_or_rolled_back_release_is_one_problem_until_the_next_release() {
+    use v1::{ReleaseKind::*, VerdictState::*};
+    let with = |releases: &[(v1::ReleaseKind, v1::VerdictState)]| {
+        let release = |(at, (kind, state)): (usize, &(v1::ReleaseKind, v1::VerdictState))| {
+            let verdict = Some(v1::Verdict { state: (*state).into(), log: "first\nlast\n".to_owned(), ..Default::default() });
+            v1::Release { number: at as u64 + 1, kind: (*kind).into(), restored: 1, verdict, ..Default::default() }
+        };
+        let releases = releases.iter().enumerate().map(release).rev().collect();
+        let stack = v1::Stack { name: "shop".to_owned(), releases, ..Default::default() };
+        Cluster { failed_releases: Vec::from_iter(FailedRelease::of(&stack)), ..healthy() }
+    };
+    let (none, first, failed) = (Reports::default(), (Deploy, Serving), (Deploy, Failed));
+    expect(&with(&[first, failed]), &none, &[("Release 2 of stack shop has failed", "stack history shop")]);
+    expect(&with(&[first, failed, (AutomaticRollback, Failed)]), &none, &[("Release 3 of stack shop has failed", "")]);
+    expect(&with(&[first, failed, (AutomaticRollback, Serving), (Deploy, Progressing)]), &none, &[]);
+    expect(&with(&[first, failed, (Rollback, Serving)]), &none, &[]);
+
+    let mut cluster = with(&[first, failed, (AutomaticRollback, Serving)]);
+    let web = &mut cluster.services[0];
+    web.labels.insert(rcon_proto::services::STACK_LABEL.to_owned(), "shop".to_owned());
+    (web.update, web.rolled_back_automatically) =
+        (Some(crate::service::Update { state: "rollback_completed", ..Default::default() }), true);
+    expect(&cluster, &none, &[("Release 2 of stack shop failed and was rolled back to release 1", "")]);
+    assert_eq!(find(&cluster, &none, NOW_MS)[0].last_line, "last");
+}
+
+#[test]
+fn an_undelivered_alert_is_a_problem_but_no_alert() {
+    let alerts = v1::AlertStatus { alert_error: "404".to_owned(), ..Default::default() };
+    let cluster = Cluster { safeguards: Safeguards::new(None, Vec::new(), alerts, NOW_MS), ..healthy() };
+    expect(&cluster, &Reports::default(), &[("The last alert was not delivered", "--alert-test")]);
+    assert_eq!(alerted(&cluster), []);
 }
 
 #[test]
 fn a_global_service_that_no_node_may_run_is_a_problem() {
     let mut cluster = Cluster { tasks: Vec::new(), ..healthy() };
     cluster.services[0] = Service { name: "web".to_owned(), mode: "global", ..Default::default() };
-    expect(&cluster, &Usage::default(), &[]);
+    expect(&cluster, &Reports::default(), &[]);
     cluster.services[0].placement.unmet_constraints = vec!["node.labels.typo==1".to_owned()];
-    expect(&cluster, &Usage::default(), &[("Service web runs on no node", "--label-add")]);
+    expect(&cluster, &Reports::default(), &[("Service web runs on no node", "--label-add")]);
     cluster.services[0].placement.unmet_constraints.clear();
     cluster.services[0].placement.allowed_nodes = vec!["id-h3".to_owned()];
     cluster.nodes[2].availability = "drain".to_owned();
-    expect(&cluster, &Usage::default(), &[("Service web runs on no node", "--availability active")]);
+    expect(&cluster, &Reports::default(), &[("Service web runs on no node", "--availability active")]);
 }
 
 #[test]
 fn a_pending_task_does_not_hide_a_crash_loop() {
     let mut cluster = with_third_task("pending", "no suitable node (max replicas per node limit exceed)");
     cluster.tasks[0] = Task { state: "failed", finished: true, crashes: 2, since_ms: NOW_MS, ..cluster.tasks[0].clone() };
-    expect(&cluster, &Usage::default(), &[("Service web keeps failing", "service logs web")]);
+    expect(&cluster, &Reports::default(), &[("Service web keeps failing", "service logs web")]);
 }
 
 #[test]
 fn the_reasons_of_a_current_manager_count_and_not_its_words() {
     let mut cluster = with_third_task("pending", "waiting for service `constraints`");
     cluster.tasks[2].pending.get_or_insert_default().reasons = vec!["dependency".to_owned(), "of_a_newer_release".to_owned()];
-    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "that it depends on")]);
+    expect(&cluster, &Reports::default(), &[("Service web runs 2 of 3 tasks", "that it depends on")]);
 }
 
 #[test]
 fn a_global_job_that_has_found_no_node_is_a_problem() {
-    let (mut cluster, none) = (Cluster { tasks: Vec::new(), ..healthy() }, Usage::default());
+    let (mut cluster, none) = (Cluster { tasks: Vec::new(), ..healthy() }, Reports::default());
     cluster.services[0] = Service { name: "web".to_owned(), mode: "global-job", job: true, updated_ms: NOW_MS, ..Default::default() };
     expect(&cluster, &none, &[]);
     cluster.services[0].updated_ms = 0;
@@ -350,7 +391,7 @@ fn a_disk_that_fills_up_is_a_warning_and_then_an_error() {
     (cluster.nodes[0].disk_pressure_percent, cluster.nodes[1].disk_pressure_percent) = (90, 98);
     expect(
         &cluster,
-        &Usage::default(),
+        &Reports::default(),
         &[("The disk of node h2 is almost full", "prune --node h2"), ("The disk of node h1 is filling up", "df")],
     );
 }
@@ -361,8 +402,7 @@ fn a_lost_node_explains_only_its_own_replicas() {
         let mut cluster = healthy();
         (cluster.nodes[0].down, cluster.services[0].running) = (true, 2);
         cluster.tasks.insert(0, Task { state, error: error.to_owned(), node: node.to_owned(), ..cluster.tasks[0].clone() });
-        let is_effect =
-            |cluster: &Cluster| for_alerts(cluster, NOW_MS).iter().find(|found| found.service.is_some()).unwrap().follows_node_loss;
+        let is_effect = |cluster: &Cluster| alerted(cluster).iter().find(|found| found.service.is_some()).unwrap().follows_node_loss;
         assert!(is_effect(&cluster));
         (cluster.tasks[3].state, cluster.services[0].running) = ("preparing", 1);
         assert!(!is_effect(&cluster));
@@ -382,9 +422,9 @@ fn a_troubled_standby_is_one_problem_which_a_lost_node_explains() {
     let views = [("a", "h2", false, "x"), ("b", "h3", true, "x"), ("a", "h2", false, "x"), ("c", "", false, "x"), ("d", "h2", false, "")];
     let mut cluster = Cluster { safeguards: Safeguards::new(None, views.map(view).to_vec(), Default::default(), NOW_MS), ..healthy() };
     let titles = ["Volume a on h1 has a replication problem", "Volume b on h1 has an incomplete standby", "Volume c on h1 has no standby"];
-    expect(&cluster, &Usage::default(), &titles.map(|title| (title, "")));
+    expect(&cluster, &Reports::default(), &titles.map(|title| (title, "")));
     cluster.nodes[1].down = true;
-    let own = for_alerts(&cluster, NOW_MS).into_iter().filter(|problem| !problem.follows_node_loss);
+    let own = alerted(&cluster).into_iter().filter(|problem| !problem.follows_node_loss);
     assert_eq!(own.map(|problem| problem.title).collect::<Vec<_>>(), ["Node h2 is down", titles[1], titles[2]]);
 }
 
@@ -395,11 +435,11 @@ fn a_failed_or_old_backup_is_a_problem_while_backups_are_on() {
         let stored = v1::Cluster { backups: is_on.then(Default::default), backup_status, ..Default::default() };
         Cluster { safeguards: Safeguards::new(Some(&stored), Vec::new(), Default::default(), hours * 3_600_000), ..healthy() }
     };
-    let usage = Usage::default();
-    expect(&after(12, true, ""), &usage, &[]);
-    expect(&after(14, false, "no space"), &usage, &[]);
-    expect(&after(1, true, "no space"), &usage, &[("The last backup of the cluster's state failed or lacks copies", "--now")]);
-    expect(&after(14, true, ""), &usage, &[("The cluster's state has not been backed up for 14 hours", "--now")]);
+    let reports = Reports::default();
+    expect(&after(12, true, ""), &reports, &[]);
+    expect(&after(14, false, "no space"), &reports, &[]);
+    expect(&after(1, true, "no space"), &reports, &[("The last backup of the cluster's state failed or lacks copies", "--now")]);
+    expect(&after(14, true, ""), &reports, &[("The cluster's state has not been backed up for 14 hours", "--now")]);
 }
 
 #[test]
@@ -411,11 +451,11 @@ fn an_overlay_is_a_problem_until_it_is_encrypted_everywhere_or_has_asked_to_be_p
         let network = v1::Network { spec: Some(spec), pending_encryption: is_pending.then(Default::default), ..Default::default() };
         Cluster { networks: vec![crate::network::Network::new(&network, by_default)], ..healthy() }
     };
-    let usage = Usage::default();
-    expect(&with(None, false, true), &usage, &[("Network shop_db is not encrypted", "or deploy stack shop again")]);
+    let reports = Reports::default();
+    expect(&with(None, false, true), &reports, &[("Network shop_db is not encrypted", "or deploy stack shop again")]);
     let unconfirmed = ("Some nodes have not confirmed the encryption of network shop_db", "`rconctl network encrypt shop_db`");
-    expect(&with(Some(true), true, false), &usage, &[unconfirmed]);
+    expect(&with(Some(true), true, false), &reports, &[unconfirmed]);
     for cluster in [with(None, false, false), with(Some(false), false, true), with(Some(true), false, true)] {
-        expect(&cluster, &usage, &[]);
+        expect(&cluster, &reports, &[]);
     }
 }

@@ -1,7 +1,5 @@
 //! The gRPC service `Alerts`, and what it shares with the leader's loops in `leader::alerts`.
 
-pub(crate) mod problems;
-
 use rcon_alerts::{Notification, SendError, Sender, Source, settings};
 use rcon_proto::v1;
 use rcon_rpc::{

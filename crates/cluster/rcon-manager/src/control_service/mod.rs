@@ -147,4 +147,11 @@ impl ControlHandler for ControlService {
         let at = self.gate.admit(&table::READ_CLUSTER, &request).await?;
         batches::respond(cluster_read::read(&at.shared, request.into_inner()).await)
     }
+
+    type WatchProblemsStream = Batches<v1::ProblemList>;
+
+    async fn watch_problems(&self, request: Request<v1::WatchProblemsRequest>) -> Result<Response<Self::WatchProblemsStream>, Status> {
+        self.gate.admit(&table::WATCH_PROBLEMS, &request).await?;
+        Ok(Response::new(crate::problems::watch(self.gate.clone(), request.into_inner())))
+    }
 }

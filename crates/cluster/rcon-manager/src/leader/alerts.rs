@@ -7,7 +7,8 @@ use rcon_proto::v1;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    alerts::{post, problems, record, sender, stored},
+    alerts::{post, record, sender, stored},
+    problems,
     shared::Shared,
 };
 

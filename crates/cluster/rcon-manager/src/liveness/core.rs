@@ -42,6 +42,8 @@ pub struct Heard {
     pub translated: Option<IpAddr>,
     /// The heartbeat interval that it uses.
     pub interval: Interval,
+    /// The fingerprint of its conditions; 0 if nothing is wrong.
+    pub conditions: u64,
 }
 
 /// A change of a node's state that the leader must propose.
@@ -75,6 +77,7 @@ struct Latest {
     applied_revision: u64,
     translated: Option<IpAddr>,
     interval: Interval,
+    conditions: u64,
 }
 
 impl Liveness {
@@ -94,8 +97,8 @@ impl Liveness {
         self.reports.insert(by, now);
         for heard in sessions {
             let at = Monotonic(now.0.saturating_sub(heard.silent_ms));
-            let latest =
-                Latest { at, by, applied_revision: heard.applied_revision, translated: heard.translated, interval: heard.interval };
+            let Heard { applied_revision, translated, interval, conditions, .. } = heard;
+            let latest = Latest { at, by, applied_revision, translated, interval, conditions };
             self.nodes.entry(heard.node).and_modify(|known| *known = if known.at <= at { latest } else { *known }).or_insert(latest);
         }
     }
@@ -161,13 +164,8 @@ impl Liveness {
 
 impl Latest {
     fn heard(&self, node: NodeId, now: Monotonic) -> Heard {
-        Heard {
-            node,
-            silent_ms: now.since(self.at),
-            applied_revision: self.applied_revision,
-            translated: self.translated,
-            interval: self.interval,
-        }
+        let Self { at, applied_revision, translated, interval, conditions, .. } = *self;
+        Heard { node, silent_ms: now.since(at), applied_revision, translated, interval, conditions }
     }
 }
 
@@ -182,7 +180,7 @@ mod tests {
     }
 
     fn heard(number: u8, silent_ms: u64) -> Heard {
-        Heard { node: node(number), silent_ms, applied_revision: 0, translated: None, interval: Interval::SHORTEST }
+        Heard { node: node(number), silent_ms, applied_revision: 0, translated: None, interval: Interval::SHORTEST, conditions: 0 }
     }
 
     fn at(ms: u64) -> Monotonic {

@@ -183,6 +183,7 @@ impl Session<'_> {
                 self.confirm();
                 self.used_interval = Interval::from_wire(beat.interval_ms);
                 self.registration.set_interval(self.used_interval);
+                self.registration.set_conditions(beat.conditions);
                 self.registration.translated(convert::ip("seen_at", &beat.seen_at).ok().flatten());
                 // On a heartbeat and not on a timer, so that a session which the node has left does not undo the writes of its successor.
                 self.describe();
@@ -275,6 +276,7 @@ impl Session<'_> {
             interval_ms,
             wants_volume_report,
             wants_replica_report: state.awaits_replica_report(self.node),
+            conditions: 0,
         };
         let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.

@@ -39,7 +39,17 @@ impl PathReporter {
         verdict::paths(&set, &self.facts(&set).await)
     }
 
-    /// The same with `out_of_reach`. If no relay answers, their nodes are asked why.
+    /// The missing paths, as far as this node knows them without sending a packet.
+    pub(crate) async fn missing(&self) -> Vec<v1::MissingPath> {
+        let set = self.networking.ledger.current();
+        // A node that finds a path blocked asks for relays, so without them only paths that are coming up are missing.
+        if set.relays.is_none() {
+            return Vec::new();
+        }
+        verdict::paths(&set, &self.local_facts(&set).await).missing
+    }
+
+    /// The same as `report` with `out_of_reach`. If no relay answers, their nodes are asked why.
     pub(crate) async fn explained(&self) -> v1::HostPaths {
         let set = self.networking.ledger.current();
         self.networking.tunnel.connect_idle(&set, || sample::sample(&set)).await;
@@ -76,7 +86,7 @@ impl PathReporter {
         Some(v1::Trouble { text: format!("the relay on node {own} does not run: {why}"), hint })
     }
 
-    async fn facts(&self, set: &v1::Assignments) -> Facts {
+    async fn local_facts(&self, set: &v1::Assignments) -> Facts {
         let peers = self.networking.tunnel.all(set).await;
         let sessions = peers.iter().filter(|peer| peer.connected || peer.idle);
         let down = set.peers.iter().chain(&set.mesh_peers).filter(|peer| peer.state() == v1::NodeState::Down);
@@ -94,6 +104,11 @@ impl PathReporter {
             facts.helpers = paths.map(|status| helpers::from_paths(status, &relays.nodes)).unwrap_or_default();
             facts.helpers.relay = relay.map(helpers::from_relay);
         }
+        facts
+    }
+
+    async fn facts(&self, set: &v1::Assignments) -> Facts {
+        let mut facts = self.local_facts(set).await;
         // Public addresses are not in the assignments, and only a node behind NAT has to compare them.
         if facts.behind_nat {
             for member in self.peers.members().all_or_last().await.iter() {

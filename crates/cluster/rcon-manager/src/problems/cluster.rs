@@ -1,15 +1,15 @@
-//! Gives `rcon-health` the views that `rconctl status` reads through the API. No worker is asked, and healthy slots are left out.
+//! Gives `rcon-health` the views of the state that problems depend on. Healthy slots are left out.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
 use rcon_clock::now_ms;
 use rcon_health::{
     cluster::{Cluster, Node, Status},
     network::Network,
-    problems::{self, Problem},
     route::{Certificate, Route},
     safeguards::Safeguards,
     service::{Service, Task},
+    stack::FailedRelease,
     state::ServiceLists,
 };
 use rcon_proto::v1;
@@ -19,6 +19,7 @@ use rcon_types::{Failure, ServiceId, TaskId};
 use crate::{
     certificates::views::Views,
     control_service::nodes,
+    replication,
     services::{tasks, views},
     shared::Shared,
 };
@@ -26,27 +27,47 @@ use crate::{
 /// The pending slots of one service that are examined. Its problem quotes only one of them.
 const PENDING_SLOTS: usize = 100;
 
-/// Fails without a quorum, so that a deposed leader reports nothing.
-pub(crate) async fn find(shared: &Arc<Shared>) -> Result<Vec<Problem>, Failure> {
-    let state = shared.replica.read().await?;
-    let nodes = nodes::list(shared, true).await?.nodes;
-    // An alert that arrives would disprove that alerts fail.
-    let alerts = v1::AlertStatus { alert_error: String::new(), ..rcon_alerts::settings::status(&super::stored(&state)) };
-    let safeguards = Safeguards::new(state.cluster(), crate::replication::views(shared, &state), alerts, now_ms());
-    let snapshot = state.clone();
-    let (cluster, mut unsettled, mut routes) = views::off_runtime(move || read(&snapshot, &nodes)).await?;
-    tasks::add_reported_statuses(shared, &state, &mut unsettled).await;
+/// The whole cluster.
+pub(super) async fn read(shared: &Arc<Shared>, state: &State) -> Result<Cluster, Failure> {
+    let leads = *shared.replica.leads().borrow();
+    let standbys = if leads {
+        replication::views(shared, state)
+    } else {
+        let volumes = Box::pin(replication::list(shared, state, "")).await?;
+        volumes.into_iter().filter(|volume| !volume.is_standby).filter_map(|volume| volume.replication).collect()
+    };
+    let alerts = rcon_alerts::settings::status(&crate::alerts::stored(state));
+    let encrypts_overlays = state.cluster().is_some_and(|cluster| cluster.encrypt_overlays);
+    let cluster = Box::pin(read_services(shared, state, None)).await?;
+    Ok(Cluster {
+        safeguards: Safeguards::new(state.cluster(), standbys, alerts, now_ms()),
+        networks: state.networks().map(|(_, network)| Network::new(network, encrypts_overlays)).collect(),
+        failed_releases: state.stacks().filter_map(FailedRelease::of).collect(),
+        ..cluster
+    })
+}
+
+/// The nodes and certificates, and all services or `only` those with these names, with their tasks and routes.
+pub(super) async fn read_services(shared: &Arc<Shared>, state: &State, only: Option<BTreeSet<String>>) -> Result<Cluster, Failure> {
+    let (nodes, snapshot) = (Box::pin(nodes::list(shared, true)).await?.nodes, state.clone());
+    let (cluster, mut unsettled, mut routes) = views::off_runtime(move || stored(&snapshot, &nodes, only.as_ref())).await?;
+    tasks::add_reported_statuses(shared, state, &mut unsettled).await;
     shared.dns_records.check(&mut routes).await;
     views::off_runtime(move || {
         let tasks = unsettled.into_iter().map(|(_, view)| Task::from(&view)).collect();
-        problems::for_alerts(&Cluster { tasks, routes: routes.iter().map(Route::from).collect(), safeguards, ..cluster }, now_ms())
+        Cluster { tasks, routes: routes.iter().map(Route::from).collect(), ..cluster }
     })
     .await
 }
 
-fn read(state: &State, nodes: &[v1::NodeView]) -> (Cluster, Vec<(TaskId, v1::TaskView)>, Vec<v1::RouteView>) {
+fn stored(
+    state: &State,
+    nodes: &[v1::NodeView],
+    only: Option<&BTreeSet<String>>,
+) -> (Cluster, Vec<(TaskId, v1::TaskView)>, Vec<v1::RouteView>) {
+    let is_wanted = |name: &str| only.is_none_or(|names| names.contains(name));
     let (mut services, mut unsettled) = (Vec::new(), Vec::new());
-    for (id, service) in state.services() {
+    for (id, service) in state.services().filter(|(_, service)| service.spec.as_ref().is_some_and(|spec| is_wanted(&spec.name))) {
         let view = views::view(state, service);
         let needs_tasks = ServiceLists::needs_tasks(&view);
         services.push(Service::new(&view, if needs_tasks { nodes } else { &[] }));
@@ -58,11 +79,9 @@ fn read(state: &State, nodes: &[v1::NodeView]) -> (Cluster, Vec<(TaskId, v1::Tas
     tasks::add_pending_reasons(state, &mut unsettled);
     let listed = Views::of(state, now_ms());
     let certificates = listed.list().iter().map(Certificate::from).collect();
-    let encrypts_overlays = state.cluster().is_some_and(|cluster| cluster.encrypt_overlays);
-    let networks = state.networks().map(|(_, network)| Network::new(network, encrypts_overlays)).collect();
     let nodes = nodes.iter().map(Node::from).collect();
-    let cluster = Cluster { status: Status::Manager, nodes, services, networks, certificates, ..Default::default() };
-    (cluster, unsettled, listed.routes())
+    let cluster = Cluster { status: Status::Manager, nodes, services, certificates, ..Default::default() };
+    (cluster, unsettled, listed.routes().into_iter().filter(|route| is_wanted(&route.service_name)).collect())
 }
 
 /// The tasks of the slots that may have a problem, the newest of each slot first.
