@@ -11,6 +11,7 @@ use rcon_rules::{
 };
 use rcon_types::{
     ByteSize, Role,
+    architecture::oci_name,
     id::{ClusterKind, NodeKind},
 };
 use serde_json::{Value, json};
@@ -135,20 +136,12 @@ pub fn version_object(client_version: &str, server: Option<&v1::InfoResponse>) -
             "Version": info.version,
             "KernelVersion": info.kernel,
             "Os": "linux",
-            "Arch": go_architecture(&info.architecture),
+            "Arch": oci_name(&info.architecture),
         })
     });
     let os = if OS == "macos" { "darwin" } else { OS };
-    let client = json!({"Platform": {"Name": "rcon"}, "Version": client_version, "Os": os, "Arch": go_architecture(ARCH)});
+    let client = json!({"Platform": {"Name": "rcon"}, "Version": client_version, "Os": os, "Arch": oci_name(ARCH)});
     json!({"Client": client, "Server": server})
-}
-
-fn go_architecture(machine: &str) -> &str {
-    match machine {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 fn node_state(info: &v1::InfoResponse) -> &'static str {

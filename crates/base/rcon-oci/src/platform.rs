@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use rcon_types::architecture::oci_name;
+
 /// The values of Go's `GOOS` and `GOARCH`. A platform of one word must be one of them, as in Docker.
 const SYSTEMS: &str = "aix android darwin dragonfly freebsd hurd illumos ios js linux nacl netbsd openbsd plan9 solaris windows zos";
 const ARCHITECTURES: &str = "386 amd64 amd64p32 arm armbe arm64 arm64be loong64 mips mipsle mips64 mips64le mips64p32 mips64p32le ppc ppc64 \
@@ -25,16 +27,13 @@ impl PlatformName {
     #[must_use]
     pub fn new(os: &str, architecture: &str, variant: &str) -> Self {
         let (os, architecture, variant) = (os.to_lowercase(), architecture.to_lowercase(), variant.to_lowercase());
-        let (architecture, variant) = match (architecture.as_str(), variant.as_str()) {
-            ("x86_64" | "x86-64" | "amd64", "" | "v1") => ("amd64", ""),
-            ("x86_64" | "x86-64", variant) => ("amd64", variant),
-            ("i386" | "i486" | "i586" | "i686" | "x86", _) => ("386", ""),
-            ("aarch64" | "arm64", "" | "8" | "v8") => ("arm64", ""),
-            ("aarch64", variant) => ("arm64", variant),
-            ("armhf", _) | ("arm", "" | "7") => ("arm", "v7"),
-            ("armel", _) | ("arm", "6") => ("arm", "v6"),
+        let (architecture, variant) = match (oci_name(&architecture), variant.as_str()) {
+            (name @ "amd64", "v1") | (name @ "arm64", "8" | "v8") | (name @ "386", _) => (name, ""),
+            ("arm", "") if ["armel", "armv6l"].contains(&architecture.as_str()) => ("arm", "v6"),
+            ("arm", "") if architecture.starts_with("armv5") => ("arm", "v5"),
+            ("arm", "" | "7") => ("arm", "v7"),
+            ("arm", "6") => ("arm", "v6"),
             ("arm", "5") => ("arm", "v5"),
-            ("powerpc64", _) => ("ppc64le", ""),
             other => other,
         };
         Self { os, architecture: architecture.to_owned(), variant: variant.to_owned() }

@@ -57,6 +57,14 @@ pub fn registry_host(image: &str) -> &str {
     split_host(image).0
 }
 
+/// Adds `:latest` to a name without a tag or digest. An image id stays as it is.
+#[must_use]
+pub fn with_default_tag(image: &str) -> String {
+    let is_id = image.len() >= 12 && image.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_tagged = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
+    if is_id || is_tagged { image.to_owned() } else { format!("{image}:latest") }
+}
+
 /// Checks the name of an image. An image id has the form of a name too.
 ///
 /// # Errors
@@ -131,6 +139,14 @@ mod tests {
     fn an_image_id_is_a_valid_image() {
         for id in ["0123abcd".to_owned(), "a".repeat(64), format!("sha256:{}", "a".repeat(64))] {
             assert_eq!(check_image(&id), Ok(()), "{id}");
+        }
+    }
+
+    #[test]
+    fn only_a_bare_name_gets_the_default_tag() {
+        assert_eq!(["web", "host:5000/web"].map(with_default_tag), ["web:latest", "host:5000/web:latest"]);
+        for image in ["web:1", "web@sha256:ab", "sha256:ab", "0123456789ab"] {
+            assert_eq!(with_default_tag(image), image);
         }
     }
 

@@ -28,13 +28,7 @@ impl Package {
     /// The architecture may also have Debian's name.
     #[must_use]
     pub fn new(format: Format, version: &str, architecture: &str) -> Option<Self> {
-        let architecture = match architecture {
-            "" => return None,
-            "amd64" => "x86_64",
-            "arm64" => "aarch64",
-            "ppc64el" | "powerpc64" => "ppc64le",
-            same => same,
-        };
+        let architecture = Some(rcon_types::architecture::kernel_name(architecture)).filter(|name| !name.is_empty())?;
         Some(Self { format, version: Version::parse(version)?, architecture: architecture.to_owned() })
     }
 

@@ -59,7 +59,7 @@ pub use store::{
 pub use transfer::fuzzing;
 pub use transfer::{
     BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, Reach,
-    RegistryError, RegistrySettings, RemoteManifest, Resolved, TagLookup, TlsFiles, Transfers, Update, UpdateCheck,
+    RegistryError, RegistrySettings, RemoteManifest, Resolved, Search, TlsFiles, Transfers, Update,
 };
 pub use unpack::{Purpose, UnpackReport, Unpacker, unpack_main};
 pub use xattrs::copy_special_attributes;

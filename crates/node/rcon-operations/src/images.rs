@@ -5,8 +5,8 @@ mod lookup;
 mod names;
 mod needed;
 mod platforms;
+mod resolve;
 mod tags;
-mod updates;
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use rcon_compat::image::Shown;
 use rcon_engine::Engine;
 use rcon_image::{
     Image, ImageName, ImportRequest, OtherPlatforms, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository,
-    TagLookup, Transfers,
+    Transfers,
 };
 use rcon_membership::membership::Membership;
 use rcon_peers::blobs::ImageCopies;
@@ -108,60 +108,6 @@ impl Images {
                 manifest_bytes: 0,
             })
         }))
-    }
-
-    /// Pins an image name to a digest and finds its platforms. An image that is found nowhere stays unpinned, with a warning.
-    pub async fn resolve(&self, asked: v1::ResolveImageRequest) -> Result<v1::ResolveImageResponse, Failure> {
-        if let Some(image) = self.by_id(&asked.image) {
-            // Other nodes fetch an image by its manifest, under any name.
-            let name = image.references.first().map_or_else(|| format!("{}:latest", image.id.short()), ToString::to_string);
-            let reference = format!("{name}@{}", image.pinned_manifest());
-            let (platforms, is_local_build) = (vec![image.platform.to_string()], image.digests.is_empty());
-            return Ok(v1::ResolveImageResponse { reference, platforms, is_local_build, ..Default::default() });
-        }
-        let name: ImageName = asked.image.parse().map_err(bad_name)?;
-        let credentials = transfers::credentials(asked.credentials);
-        let mut resolved = self.transfers.resolve(&name, credentials.as_ref()).await;
-        let current = updates::pinned_to(&name, &asked.current);
-        self.prefer_index(&name, current.as_ref(), &mut resolved);
-        let check = match current {
-            Some(current) => {
-                let check = self.transfers.check_update(&current, &resolved, credentials.as_ref()).await;
-                let chosen = if check.keeps_current { current } else { ImageName { digest: resolved.digest, ..current } };
-                rcon_image::UpdateCheck { newer_build: check.newer_build.filter(|build| !self.is_in_index(&chosen, *build)), ..check }
-            }
-            None => rcon_image::UpdateCheck::default(),
-        };
-        let reference = match (name.digest, resolved.digest) {
-            (Some(_), _) => asked.image,
-            (None, Some(digest)) => format!("{}@{digest}", name.reference),
-            (None, None) => name.reference.to_string(),
-        };
-        let registry_error = resolved.registry_error.map(|error| {
-            let Failure { message, causes, .. } = error.failure();
-            [vec![message], causes].concat().join(": ")
-        });
-        let warning = registry_error.as_ref().map(|error| {
-            let outcome = match (resolved.digest, name.digest) {
-                (Some(_), _) => "using the cluster's copy",
-                (None, Some(_)) => "no node has it either",
-                (None, None) => "its digest is not pinned, so each task asks the registry",
-            };
-            format!("{error}; {outcome}")
-        });
-        let platforms = resolved.platforms.iter().map(ToString::to_string).collect();
-        let unasked = || format!("`{}` was loaded or imported, so Docker Hub was not asked; using the cluster's copy", name.reference);
-        let warning = warning.or_else(|| (resolved.is_local_build && name.digest.is_none()).then(unasked));
-        let lookup = match resolved.lookup {
-            TagLookup::Settled => v1::TagLookup::Settled,
-            TagLookup::Denied => v1::TagLookup::Denied,
-            TagLookup::Failed => v1::TagLookup::Failed,
-        };
-        let (warning, is_local_build) = (warning.unwrap_or_default(), resolved.is_local_build);
-        let lookup = lookup.into();
-        let found =
-            v1::ResolveImageResponse { reference, platforms, warning, lookup, is_local_build, registry_error, ..Default::default() };
-        Ok(updates::checked(found, &check, &name.reference, asked.current))
     }
 
     /// The paths of an image's `VOLUME` instructions; none if the image is not found in time.

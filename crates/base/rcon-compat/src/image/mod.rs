@@ -2,9 +2,7 @@
 
 pub mod api;
 mod filter;
-pub mod kept;
 mod view;
-pub mod volumes;
 
 pub use filter::Shown;
 pub use view::{object, rows};

@@ -1,9 +1,10 @@
 //! `/info` and `/version` of the Docker Engine API. A parameter `minor` is the N of the API version 1.N.
 
 use rcon_proto::v1;
+use rcon_types::architecture::oci_name;
 use serde_json::{Value, json};
 
-use super::{go_architecture, object};
+use super::object;
 
 /// The Docker release that introduced the API version that rcon serves. Tools compare it with Docker's release numbers to decide what
 /// they may use; they ignore a suffix after `+`, which distributions add too.
@@ -16,7 +17,7 @@ pub fn version(info: &v1::InfoResponse, oldest: &str, newest: &str) -> Value {
         "ApiVersion": newest,
         "MinAPIVersion": oldest,
         "Os": "linux",
-        "Arch": go_architecture(&info.architecture),
+        "Arch": oci_name(&info.architecture),
         "KernelVersion": info.kernel,
         "GitCommit": "",
         "GoVersion": "",

@@ -100,7 +100,7 @@ pub(crate) fn parse_name(text: &str) -> ApiResult<Name> {
 }
 
 /// The image of a name or an id.
-pub(crate) async fn find(api: &Api, name: &str) -> ApiResult<v1::ImageDetail> {
+async fn find(api: &Api, name: &str) -> ApiResult<v1::ImageDetail> {
     let found = api.operations.images.inspect(v1::ImageReference { image: name.to_owned(), platform: String::new() }).await;
     found.map_err(|failure| if failure.kind == FailureKind::NotFound { no_such_image(name) } else { failure.into() })
 }

@@ -31,8 +31,8 @@ pub async fn distribution(State(api): State<Api>, Path(path): Path<String>, head
     let name = path.strip_suffix("/json").ok_or_else(|| ApiError::not_found("page not found"))?;
     let name = parse_name(name)?.to_string();
     let found = Box::pin(api.operations.images.distribution(&name, credentials(&headers))).await;
-    let is_denied = found.as_ref().is_err_and(|failure| failure.kind == FailureKind::PermissionDenied);
-    api.lookups.record(Lookup { image: name, is_denied, answered: Instant::now() });
+    let digest = found.as_ref().ok().map(|found| found.digest.clone());
+    api.lookups.record(Lookup { image: name, digest, answered: Instant::now() });
     Ok(json(&docker::distribution(&found.map_err(registry_error)?)))
 }
 

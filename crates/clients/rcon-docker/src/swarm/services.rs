@@ -18,7 +18,7 @@ use super::{
     encryption::encrypt_stack,
     errors::{refused, require_create, require_version, rpc_error, version},
     firewall::closed_ports,
-    image::{ImageUpdate, limit_platforms, take_lookup, volume_warnings},
+    image::{self, check_unpinning, take_lookup},
 };
 use crate::{
     Api,
@@ -49,14 +49,13 @@ pub async fn create(
     JsonBody(sent): JsonBody<ServiceSpec>,
 ) -> ApiResult {
     require_create(&segment)?;
-    take_lookup(&api, &sent);
+    let lookup = take_lookup(&api, &sent);
     let name = sent.name.clone();
     let networks = api.cluster.networks().await?;
     let Converted { mut spec, mut warnings } = sent.create(&networks)?;
     warnings.extend(Box::pin(encrypt_stack(&api, &spec, &networks)).await?);
-    Box::pin(limit_platforms(&api, &headers, &mut spec, None)).await;
-    warnings.extend(Box::pin(volume_warnings(&api, &headers, &spec)).await);
-    let request = v1::CreateServiceRequest { login: login(&headers, &spec), spec: Some(spec) };
+    let image = Some(image::source(&mut spec, None, lookup));
+    let request = v1::CreateServiceRequest { login: login(&headers, &spec), spec: Some(spec), image, ..Default::default() };
     let view = match api.cluster.services_client()?.create(request).await.map_err(refused) {
         Ok(view) => view.into_inner(),
         // A port that is taken is a conflict too.
@@ -79,7 +78,7 @@ pub async fn update(
     State(api): State<Api>,
     Path(id): Path<String>,
     (api_version, query, headers): (ApiVersion, Query, HeaderMap),
-    JsonBody(mut sent): JsonBody<ServiceSpec>,
+    JsonBody(sent): JsonBody<ServiceSpec>,
 ) -> ApiResult {
     let lookup = take_lookup(&api, &sent);
     let based_on = version(&query, "service")?;
@@ -96,14 +95,13 @@ pub async fn update(
         }
         Some("previous") => {
             require_version(based_on, service.spec_version)?;
-            let view = api.cluster.services_client()?.rollback(v1::ServiceReference { service: id }).await.map_err(refused)?.into_inner();
+            let request = v1::ServiceChangeRequest { service: id, ..Default::default() };
+            let view = api.cluster.services_client()?.rollback(request).await.map_err(refused)?.into_inner();
             let warnings = Box::pin(await_policy(&api, &current, &view)).await;
             return Ok(json(&json!({"Warnings": (!warnings.is_empty()).then_some(warnings)})));
         }
         Some(other) => return Err(ApiError::bad_request(format!("unrecognized rollback option {other}"))),
     }
-    let image = ImageUpdate { api: &api, headers: &headers, current: &current };
-    let pin_warnings = Box::pin(image.keep_pinned(&mut sent, lookup)).await;
     let networks = api.cluster.networks().await?;
     let Converted { mut spec, mut warnings } = sent.update(&current, &networks, api_version.0)?;
     if spec.name != current.name {
@@ -113,22 +111,17 @@ pub async fn update(
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "service mode change is not allowed"));
     }
     require_version(based_on, service.spec_version)?;
-    Box::pin(limit_platforms(&api, &headers, &mut spec, Some(&current))).await;
-    match pin_warnings {
-        Some(pin_warnings) => warnings.extend(pin_warnings),
-        None => warnings.extend(Box::pin(image.kept_warning(&spec, service.updated_ms)).await),
+    if lookup.is_none() {
+        Box::pin(check_unpinning(&api, &headers, &spec, &current)).await?;
     }
-    // `docker stack deploy` drops the warnings of a creation, so every update but a scaling repeats these.
-    if spec.task != current.task || spec.replicas == current.replicas {
-        warnings.extend(Box::pin(volume_warnings(&api, &headers, &spec)).await);
-    }
-    warnings.extend(policy::dropped_lists(&current, &spec));
+    let image = Some(image::source(&mut spec, Some(&current), lookup));
     warnings.extend(Box::pin(encrypt_stack(&api, &spec, &networks)).await?);
     let request = v1::UpdateServiceRequest {
         service: id,
         spec_version: based_on,
         login: login(&headers, &spec),
         spec: Some(spec),
+        image,
         ..Default::default()
     };
     let view = api.cluster.services_client()?.update(request).await.map_err(refused)?.into_inner();
@@ -155,7 +148,8 @@ async fn await_policy(api: &Api, before: &v1::ServiceSpec, after: &v1::ServiceVi
 }
 
 pub async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {
-    api.cluster.services_client()?.remove(v1::ServiceReference { service: id.clone() }).await.or_not_found(|| missing(&id))?;
+    let request = v1::ServiceChangeRequest { service: id.clone(), passes_protection: true, ..Default::default() };
+    api.cluster.services_client()?.remove(request).await.or_not_found(|| missing(&id))?;
     Ok(StatusCode::OK)
 }
 

@@ -22,7 +22,6 @@ mod resolve;
 mod sink;
 mod tag_lookup;
 mod tls_files;
-mod update_check;
 
 use std::{
     fmt,
@@ -42,9 +41,8 @@ pub use registry::BlobStream;
 #[cfg(fuzzing)]
 pub use registry::fuzzing;
 pub use registry_error::RegistryError;
-pub use resolve::{Resolved, TagLookup};
+pub use resolve::{Resolved, Search};
 pub use tls_files::TlsFiles;
-pub use update_check::UpdateCheck;
 
 use crate::{
     error::ImageError, limits::TRANSFERS, reference::ReferenceError, repository::Repository, store::ImageStore,

@@ -16,7 +16,7 @@ use crate::{
     digest::Digest,
     documents::{LayerPlan, blobs, parse, parse_digest, read_manifest},
     error::ImageError,
-    image::{Image, created_ms},
+    image::Image,
     index_walk::{IndexWalk, names_index},
     limits::{DOCUMENT_BYTES, REGISTRY_HEAD_START},
     pins::Pins,
@@ -25,7 +25,7 @@ use crate::{
     store::{ImageStore, Names, built_images, is_index},
     transfer::{
         Credentials, Inner, PartStep, Progress, Reach, RegistryError, Transfers, blocking,
-        documents::{NamedDocument, read_document},
+        documents::NamedDocument,
         fetch::Wanted,
         registry::{Registry, Which},
         registry_error::one_line,
@@ -299,15 +299,6 @@ impl Inner {
                 (Err(error), _) => return Err(error),
             }
         }
-    }
-
-    /// When the registry's image for this host was made; none if it does not say.
-    pub(super) async fn created_at_registry(&self, name: ImageName, credentials: Option<&Credentials>) -> Option<u64> {
-        let request = PullRequest { name, platform: Platform::host(), credentials: credentials.cloned(), cluster_first: false };
-        let found = self.find_at_registries(&request, 0).await.ok()?;
-        let (id, registry) = (image_id(&found.manifest)?, found.registry?);
-        let bytes = read_document(registry.blob(&id, 0).await.ok()?.1, id).await?;
-        Some(created_ms(&parse(&bytes, String::new).ok()?)).filter(|time_ms| *time_ms != 0)
     }
 
     /// The manifest for a platform, and the indexes that were read to find it.

@@ -11,6 +11,7 @@ use crate::{
     digest::Digest,
     documents::{parse, parse_digest},
     error::ImageError,
+    image::Image,
     limits::{RESOLVE_BUILD, RESOLVE_PEERS, RESOLVE_PLATFORMS, RESOLVE_REGISTRY},
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
@@ -26,73 +27,97 @@ use crate::{
 /// What an image name means now.
 #[derive(Debug)]
 pub struct Resolved {
-    /// The digest of its manifest or index; none if neither its registry nor a node has it.
-    pub digest: Option<Digest>,
+    /// The digest of its manifest or index.
+    pub digest: Digest,
     /// The platforms that it exists for; empty if they are not known.
     pub platforms: Vec<Platform>,
-    /// Why the registry's answer is missing, if one was needed.
+    /// Why a node's image stands in for the registry's, if that was asked.
     pub registry_error: Option<ImageError>,
-    /// Whether the registry could say what the tag means.
-    pub lookup: TagLookup,
-    /// The digest is that of a copy that was imported, loaded or committed, and never pulled or pushed.
-    pub is_local_build: bool,
+    /// None if the answer is the registry's.
+    copy: Option<NodeImage>,
 }
 
-/// Whether a registry could say what a tag means.
+impl Resolved {
+    /// Whether it is an image that was built, imported, loaded or committed, and never pulled or pushed.
+    #[must_use]
+    pub fn is_local_build(&self) -> bool {
+        self.copy.is_some_and(|copy| copy.is_build)
+    }
+}
+
+/// Where a name is looked up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TagLookup {
-    /// It gave a digest or has no such name, or it was not needed.
-    Settled,
-    /// It denied access, and no node has the tag.
-    Denied,
-    /// It did not answer, or it denied access to a tag that a node has.
-    Failed,
+pub enum Search {
+    /// At its registry and on the nodes.
+    Everywhere,
+    /// Only at its registry.
+    Registry,
+    /// Only on the nodes.
+    Nodes,
 }
 
 /// An image that this node or a peer has under a name.
-struct ClusterImage {
+#[derive(Debug, Clone, Copy)]
+struct NodeImage {
     manifest: Digest,
-    /// The digests under which it was pulled from or pushed to the name's repository.
-    registry_digests: Vec<Digest>,
+    created_ms: u64,
+    /// It was never pulled from or pushed to the name's repository.
+    is_build: bool,
+    /// A user has put it on this node.
+    is_own: bool,
 }
 
-impl ClusterImage {
-    fn new(name: &ImageName, manifest: Digest, digests: &[RepositoryDigest]) -> Self {
-        let own = digests.iter().filter(|known| known.repository == *name.reference.repository());
-        Self { manifest, registry_digests: own.map(|known| known.digest).collect() }
-    }
-
-    fn is_local_build(&self) -> bool {
-        self.registry_digests.is_empty()
+impl NodeImage {
+    /// Whether this holder of a tag is known to come after `current`.
+    fn succeeds(&self, current: &Self) -> bool {
+        // The user has moved the tag from one to the other, as the cached build of a reverted change does.
+        let was_retagged = [self, current].iter().all(|image| image.is_build && image.is_own);
+        was_retagged || self.manifest == current.manifest || self.created_ms > current.created_ms
     }
 }
 
 impl Transfers {
     /// Finds the digest and the platforms of an image.
     ///
-    /// A tag means what its registry says. The cluster's copy stands in if the registry has no such name or cannot be reached, and then
-    /// this node's image wins over those of peers. The registry is not asked for a digest that the cluster has, or for an image that
-    /// was built for the cluster under a bare name such as `web`.
-    pub fn resolve<'a>(&'a self, name: &'a ImageName, credentials: Option<&'a Credentials>) -> BoxFuture<'a, Resolved> {
+    /// A tag means what its registry says, and without an answer the newest image that was built or loaded under it. The registry is
+    /// not asked for a digest that a node has, or for such an image with a bare name such as `web`.
+    ///
+    /// # Errors
+    /// The registry's error, if no image of a node can stand in.
+    pub fn resolve<'a>(
+        &'a self,
+        name: &'a ImageName,
+        credentials: Option<&'a Credentials>,
+        search: Search,
+    ) -> BoxFuture<'a, Result<Resolved, ImageError>> {
         Box::pin(async move {
             let inner = &self.inner;
-            if (name.digest.is_some() || inner.is_bare(name))
-                && let Some(image) = inner.cluster_image(name).await
-                && (name.digest.is_some() || image.is_local_build())
-            {
-                return inner.resolve_in_cluster(name, &image).await;
+            match search {
+                Search::Registry => return inner.resolve_at_registry(name, credentials).await,
+                Search::Nodes => return inner.resolve_on_nodes(name).await.ok_or_else(|| ImageError::Unknown(name.to_string())),
+                Search::Everywhere => {}
             }
-            let error = match inner.resolve_at_registry(name, credentials).await {
-                Ok(resolved) => return resolved,
-                Err(error) => error,
-            };
-            let copy = if name.digest.is_some() { None } else { inner.cluster_image(name).await };
-            let (stands_in, lookup) = judge(name, &error, copy.as_ref());
-            let registry_error = Some(error);
-            match copy.filter(|_| stands_in) {
-                Some(image) => Resolved { registry_error, lookup, ..inner.resolve_in_cluster(name, &image).await },
-                None => Resolved { digest: None, platforms: Vec::new(), registry_error, lookup, is_local_build: false },
+            if name.digest.is_some() || inner.is_bare(name) {
+                return match inner.resolve_on_nodes(name).await {
+                    Some(resolved) => Ok(resolved),
+                    None => inner.resolve_at_registry(name, credentials).await,
+                };
             }
+            match inner.resolve_at_registry(name, credentials).await {
+                Ok(resolved) => Ok(resolved),
+                Err(error) => match inner.resolve_on_nodes(name).await {
+                    Some(resolved) => Ok(Resolved { registry_error: Some(error), ..resolved }),
+                    None => Err(error),
+                },
+            }
+        })
+    }
+
+    /// Whether `resolved` is a node's image that may be older than `current`. Tags on nodes are not kept in step.
+    pub fn may_precede<'a>(&'a self, resolved: &'a Resolved, current: &'a ImageName) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(copy) = resolved.copy.filter(|_| Some(resolved.digest) != current.digest) else { return false };
+            self.inner.cluster_image(current).await.is_some_and(|current| !copy.succeeds(&current))
         })
     }
 
@@ -122,24 +147,7 @@ impl Transfers {
 
     /// Whether the cluster has a copy of a tag that the registry may have replaced.
     pub fn may_have_outdated_copy<'a>(&'a self, name: &'a ImageName) -> BoxFuture<'a, bool> {
-        Box::pin(
-            async move { self.inner.cluster_image(name).await.is_some_and(|image| !(image.is_local_build() && self.inner.is_bare(name))) },
-        )
-    }
-}
-
-/// Whether the cluster's copy may stand in after a registry's error, and how much is known of the tag.
-fn judge(name: &ImageName, error: &ImageError, copy: Option<&ClusterImage>) -> (bool, TagLookup) {
-    // Docker Hub denies access to a repository that does not exist.
-    let may_not_exist = name.reference.repository().host() == DEFAULT_HOST && copy.is_some_and(ClusterImage::is_local_build);
-    match error {
-        _ if name.digest.is_some() => (true, TagLookup::Settled),
-        ImageError::Pull { source: RegistryError::Denied(_), .. } if may_not_exist => (true, TagLookup::Settled),
-        ImageError::Pull { source: RegistryError::Missing(_), .. } => (true, TagLookup::Settled),
-        ImageError::Pull { source: RegistryError::Denied(_), .. } => {
-            (false, if copy.is_some() { TagLookup::Failed } else { TagLookup::Denied })
-        }
-        _ => (true, TagLookup::Failed),
+        Box::pin(async move { self.inner.cluster_image(name).await.is_some_and(|image| !(image.is_build && self.inner.is_bare(name))) })
     }
 }
 
@@ -150,38 +158,43 @@ impl Inner {
         repository.host() == DEFAULT_HOST && repository.path().starts_with("library/") && self.settings.mirrors.is_empty()
     }
 
-    async fn cluster_image(&self, name: &ImageName) -> Option<ClusterImage> {
-        if let Ok(image) = self.store.resolve(&name.canonical()) {
-            return Some(ClusterImage::new(name, image.pinned_manifest(), &image.digests));
+    async fn cluster_image(&self, name: &ImageName) -> Option<NodeImage> {
+        match self.store.resolve(&name.canonical()) {
+            Ok(own) => Some(own_image(name, &own)),
+            Err(_) => self.peer_image(name, None, Reach::All).await,
         }
-        let image = timeout(RESOLVE_PEERS, self.peers.get()?.image(name, None, Reach::All)).await.ok()??;
-        Some(ClusterImage::new(name, image.pinned_manifest, &image.digests))
     }
 
-    pub(super) async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {
+    async fn peer_image(&self, name: &ImageName, platform: Option<&Platform>, reach: Reach) -> Option<NodeImage> {
+        let image = timeout(RESOLVE_PEERS, self.peers.get()?.image(name, platform, reach)).await.ok()??;
+        let is_build = is_build(name, &image.digests);
+        Some(NodeImage { manifest: image.pinned_manifest, created_ms: image.created_ms, is_build, is_own: false })
+    }
+
+    /// The newest image that was built or loaded under a tag.
+    async fn newest_build(&self, tag: &ImageName) -> Option<NodeImage> {
+        match self.store.resolve(&tag.canonical()).ok() {
+            Some(own) => build_among(Some(own_image(tag, &own)), self.peer_image(tag, Some(&own.platform), Reach::Few).await),
+            None => build_among(None, self.peer_image(tag, None, Reach::All).await),
+        }
+    }
+
+    async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {
         let answer = timeout(RESOLVE_REGISTRY, self.resolved_document(name, credentials)).await;
         let NamedDocument { registry, bytes, digest, .. } = answer.unwrap_or_else(|_| Err(too_slow(name, RESOLVE_REGISTRY)))?;
         // The digest stands even if the platforms do not come.
         let platforms = timeout(RESOLVE_PLATFORMS, self.platforms_of(&bytes, Some(&registry))).await.ok().flatten().unwrap_or_default();
-        Ok(Resolved { digest: Some(digest), platforms, registry_error: None, lookup: TagLookup::Settled, is_local_build: false })
+        Ok(Resolved { digest, platforms, registry_error: None, copy: None })
     }
 
-    /// Prefers the digest that the registry gave before, so that an outage of the registry does not change a service's image.
-    async fn resolve_in_cluster(&self, name: &ImageName, image: &ClusterImage) -> Resolved {
-        let resolved = |digest, platforms| Resolved {
-            digest: Some(digest),
-            platforms,
-            registry_error: None,
-            lookup: TagLookup::Settled,
-            is_local_build: image.is_local_build(),
+    async fn resolve_on_nodes(&self, name: &ImageName) -> Option<Resolved> {
+        let copy = if name.digest.is_some() { self.cluster_image(name).await } else { self.newest_build(name).await }?;
+        let digest = name.digest.unwrap_or(copy.manifest);
+        let platforms = match self.cluster_document(digest).await {
+            Some(document) => self.platforms_of(&document, None).await.unwrap_or_default(),
+            None => Vec::new(),
         };
-        let preferred = name.digest.or(image.registry_digests.first().copied());
-        for digest in preferred.into_iter().chain(name.digest.is_none().then_some(image.manifest)) {
-            if let Some(document) = self.cluster_document(digest).await {
-                return resolved(digest, self.platforms_of(&document, None).await.unwrap_or_default());
-            }
-        }
-        resolved(name.digest.unwrap_or(image.manifest), Vec::new())
+        Some(Resolved { digest, platforms, registry_error: None, copy: Some(copy) })
     }
 
     /// The platforms of an index's entries, or the one in a manifest's configuration. None if they are not all known.
@@ -202,6 +215,21 @@ impl Inner {
     }
 }
 
+fn own_image(name: &ImageName, image: &Image) -> NodeImage {
+    let (is_build, is_own) = (is_build(name, &image.digests), image.task_use_ms.is_none());
+    NodeImage { manifest: image.pinned_manifest(), created_ms: image.created_ms, is_build, is_own }
+}
+
+fn is_build(name: &ImageName, digests: &[RepositoryDigest]) -> bool {
+    !digests.iter().any(|known| known.repository == *name.reference.repository())
+}
+
+/// Which holder of a tag stands in for its registry. A copy that was pulled or pushed only tells what the tag meant at that time.
+fn build_among(own: Option<NodeImage>, peer: Option<NodeImage>) -> Option<NodeImage> {
+    let newer = peer.filter(|peer| peer.is_build && own.is_none_or(|own| peer.created_ms > own.created_ms));
+    newer.or(own).filter(|image| image.is_build)
+}
+
 pub(super) fn too_slow(name: &ImageName, patience: Duration) -> ImageError {
     let source = RegistryError::Unreachable(format!("timed out after {} s", patience.as_secs()));
     ImageError::Pull { image: name.to_string(), host: name.reference.repository().host().to_owned(), source }
@@ -211,25 +239,46 @@ pub(super) fn too_slow(name: &ImageName, patience: Duration) -> ImageError {
 mod tests {
     use super::*;
 
+    const BUILT_HERE: (bool, bool) = (true, true);
+    const BUILT_ELSEWHERE: (bool, bool) = (true, false);
+    const PULLED: (bool, bool) = (false, true);
+
+    fn image(name: &str, created_ms: u64, (is_build, is_own): (bool, bool)) -> NodeImage {
+        NodeImage { manifest: Digest::of(name.as_bytes()), created_ms, is_build, is_own }
+    }
+
     #[test]
-    fn a_copy_stands_in_only_if_the_registry_lacks_the_name_or_cannot_be_reached() {
-        let digest = Digest::of(b"");
-        let loaded = ClusterImage { manifest: digest, registry_digests: Vec::new() };
-        let pulled = ClusterImage { manifest: digest, registry_digests: vec![digest] };
-        let (missing, denied) = (RegistryError::Missing(String::new()), RegistryError::Denied(String::new()));
-        let silent = RegistryError::Unreachable(String::new());
-        for (name, source, copy, expected) in [
-            ("r.lan/web", &missing, Some(&loaded), (true, TagLookup::Settled)),
-            ("r.lan/web", &silent, Some(&loaded), (true, TagLookup::Failed)),
-            ("r.lan/web", &denied, Some(&loaded), (false, TagLookup::Failed)),
-            ("r.lan/web", &denied, None, (false, TagLookup::Denied)),
-            ("team/web", &denied, Some(&loaded), (true, TagLookup::Settled)),
-            ("team/web", &silent, Some(&loaded), (true, TagLookup::Failed)),
-            ("team/web", &denied, Some(&pulled), (false, TagLookup::Failed)),
-            ("team/web", &silent, Some(&pulled), (true, TagLookup::Failed)),
+    fn the_newest_build_stands_in_for_a_registry_and_a_pulled_copy_never_does() {
+        for (own, peer, expected) in [
+            (Some((2, BUILT_HERE)), None, Some(2)),
+            (Some((2, BUILT_HERE)), Some((1, BUILT_ELSEWHERE)), Some(2)),
+            (Some((2, BUILT_HERE)), Some((3, BUILT_ELSEWHERE)), Some(3)),
+            (Some((2, BUILT_HERE)), Some((3, PULLED)), Some(2)),
+            (Some((2, PULLED)), None, None),
+            (Some((2, PULLED)), Some((1, BUILT_ELSEWHERE)), None),
+            (Some((2, PULLED)), Some((3, BUILT_ELSEWHERE)), Some(3)),
+            (None, Some((1, BUILT_ELSEWHERE)), Some(1)),
+            (None, Some((1, PULLED)), None),
         ] {
-            let error = ImageError::Pull { image: name.to_owned(), host: String::new(), source: source.clone() };
-            assert_eq!(judge(&name.parse().unwrap(), &error, copy), expected, "{name}: {source}");
+            let [own, peer] = [own, peer].map(|holder| holder.map(|(created_ms, kind)| image("any", created_ms, kind)));
+            assert_eq!(build_among(own, peer).map(|image| image.created_ms), expected, "{own:?} and {peer:?}");
+        }
+    }
+
+    #[test]
+    fn a_copy_succeeds_an_image_if_it_is_newer_or_has_taken_its_tag_on_this_node() {
+        for (created_ms, copy, current, expected) in [
+            (3, BUILT_ELSEWHERE, BUILT_HERE, true),
+            (3, PULLED, PULLED, true),
+            (1, BUILT_HERE, BUILT_HERE, true),
+            (1, BUILT_HERE, BUILT_ELSEWHERE, false),
+            (2, BUILT_HERE, BUILT_ELSEWHERE, false),
+            (1, BUILT_ELSEWHERE, BUILT_HERE, false),
+            (1, BUILT_HERE, PULLED, false),
+            (1, PULLED, PULLED, false),
+        ] {
+            let (copy, current) = (image("copy", created_ms, copy), image("current", 2, current));
+            assert_eq!(copy.succeeds(&current), expected, "{copy:?} after {current:?}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use rcon_image::{Digest, INDEX_IMAGES, ImageName, Platform, Resolved};
+use rcon_image::{Digest, INDEX_IMAGES, ImageName, Platform, Resolved, Search};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 
@@ -42,9 +42,10 @@ impl Images {
             return Ok(vec![image.platform.to_string()]);
         }
         let name: ImageName = asked.image.parse().map_err(bad_name)?;
-        let resolved = self.transfers.resolve(&name, transfers::credentials(asked.credentials).as_ref()).await;
-        let mut platforms = BTreeSet::from_iter(resolved.platforms);
-        if resolved.is_local_build && name.digest.is_none() {
+        let credentials = transfers::credentials(asked.credentials);
+        let Ok(resolved) = self.transfers.resolve(&name, credentials.as_ref(), Search::Everywhere).await else { return Ok(Vec::new()) };
+        let mut platforms = BTreeSet::from_iter(resolved.platforms.iter().cloned());
+        if resolved.is_local_build() && name.digest.is_none() {
             // Nodes of each architecture may have an image of their own under the tag.
             let others: Vec<Platform> = asked.architectures.iter().take(INDEX_IMAGES).filter_map(|name| name.parse().ok()).collect();
             let searches: Vec<_> = others.iter().map(|platform| self.transfers.is_on_peers(&name, platform)).collect();
@@ -57,22 +58,22 @@ impl Images {
     /// A node's tag names the image of one architecture, and a service needs the index of all that were built with it. That is the
     /// latest whose images are all here. A node without the tag may have got the indexes in any order, and prefers the `current` one.
     pub(super) fn prefer_index(&self, tag: &ImageName, current: Option<&ImageName>, resolved: &mut Resolved) {
-        let is_new = |manifest: &Digest| current.is_none_or(|current| current.digest != Some(*manifest));
-        let Some(manifest) = resolved.digest.filter(|manifest| resolved.is_local_build && tag.digest.is_none() && is_new(manifest)) else {
+        let manifest = resolved.digest;
+        if !resolved.is_local_build() || current.is_some_and(|current| current.digest == Some(manifest)) {
             return;
-        };
+        }
         let (store, pin) = (self.engine.images(), |digest: Digest| ImageName { digest: Some(digest), ..tag.clone() });
         let latest =
             || store.resolve(&pin(manifest).canonical()).ok()?.indexes.iter().rev().copied().map(pin).find(|index| store.has_all_of(index));
         let kept = || current.filter(|current| self.is_in_index(current, manifest)).cloned();
         let has_tag = store.resolve(&tag.canonical()).is_ok();
         if let Some(index) = if has_tag { latest().or_else(kept) } else { kept().or_else(latest) } {
-            (resolved.digest, resolved.platforms) = (index.digest, store.index_platforms(&index));
+            (resolved.digest, resolved.platforms) = (index.digest.unwrap_or(manifest), store.index_platforms(&index));
         }
     }
 
     /// Whether `index` is pinned to an index that has the image of a manifest.
-    pub(super) fn is_in_index(&self, index: &ImageName, manifest: Digest) -> bool {
+    fn is_in_index(&self, index: &ImageName, manifest: Digest) -> bool {
         let image = self.engine.images().resolve(&ImageName { digest: Some(manifest), ..index.clone() }.canonical());
         image.is_ok_and(|image| index.digest.is_some_and(|index| image.indexes.contains(&index)))
     }

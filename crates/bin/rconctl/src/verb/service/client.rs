@@ -33,29 +33,17 @@ pub async fn tasks(agent: &Agent, request: v1::ListTasksRequest) -> Result<Vec<v
     Ok(collect(agent.services().list_tasks(request)).await?.tasks)
 }
 
-/// Checks specifications without storing them. The answers are in their order.
-pub async fn validate(agent: &Agent, request: v1::ValidateServicesRequest) -> Result<Vec<v1::ValidatedService>, Report> {
-    Ok(Box::pin(collect(agent.services().validate(request))).await?.services)
-}
-
-/// Stores the specification that `edit` derives from a service. If the service has changed since `current`, reads it and edits again.
+/// Sends the request that `edit` derives from a service. If the service has changed since `current`, reads it and edits again.
 pub async fn update(
     agent: &Agent,
     mut current: v1::ServiceView,
-    login: Option<v1::RegistryLogin>,
-    edit: impl Fn(&v1::ServiceView) -> Result<v1::ServiceSpec, Report>,
+    edit: impl Fn(&v1::ServiceView) -> Result<v1::UpdateServiceRequest, Report>,
 ) -> Result<v1::ServiceView, Report> {
     let service = id(&current);
     let mut attempts = 1;
     loop {
         let spec_version = current.service.as_ref().map_or(0, |service| service.spec_version);
-        let request = v1::UpdateServiceRequest {
-            service: service.clone(),
-            spec_version,
-            spec: Some(edit(&current)?),
-            login: login.clone(),
-            ..Default::default()
-        };
+        let request = v1::UpdateServiceRequest { service: service.clone(), spec_version, ..edit(&current)? };
         match call(agent.services().update(request)).await {
             Err(report) if report.kind() == FailureKind::Conflict && attempts < UPDATE_ATTEMPTS => attempts += 1,
             outcome => return outcome,
@@ -77,10 +65,4 @@ pub fn name(view: &v1::ServiceView) -> &str {
 /// A copy of the current specification of a service.
 pub fn spec(view: &v1::ServiceView) -> v1::ServiceSpec {
     view.service.as_ref().and_then(|service| service.spec.clone()).unwrap_or_default()
-}
-
-/// Removes a service, and prints the manager's warnings.
-pub async fn remove(agent: &Agent, service: String) -> Result<(), Report> {
-    crate::output::warnings(&call(agent.services().remove(v1::ServiceReference { service })).await?.warnings);
-    Ok(())
 }

@@ -4,8 +4,8 @@ use clap::{Arg, Args as ClapArgs};
 use rcon_proto::{policy::labels, v1};
 
 use super::{
-    client,
-    image::ImageFlags,
+    Unprotect, client,
+    image::{ImageFlags, with_default_tag},
     spec::{Lists, Settings, check, values},
     wait::WaitFlags,
 };
@@ -41,6 +41,8 @@ pub struct Args {
     #[command(flatten)]
     policy: PolicyFlags,
     #[command(flatten)]
+    unprotect: Unprotect,
+    #[command(flatten)]
     settings: Settings,
 }
 
@@ -48,9 +50,14 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut spec = args.spec()?;
     warnings(misplaced_flag(&args.command).as_slice());
-    args.resolution.resolve(agent, &args.image).await?.apply(&mut spec);
-    Box::pin(super::image_volumes::warn(agent, &[&spec], args.resolution.no_resolve_image)).await;
-    let request = v1::CreateServiceRequest { spec: Some(spec), login: args.resolution.login(&args.image).await? };
+    spec.task.get_or_insert_default().container.get_or_insert_default().image = with_default_tag(&args.image);
+    let request = v1::CreateServiceRequest {
+        spec: Some(spec),
+        login: args.resolution.login(&args.image).await?,
+        image: Some(args.resolution.source()),
+        lookup_login: args.resolution.lookup_login(&args.image).await?,
+        unprotect: args.unprotect.unprotect,
+    };
     let created = client::call(agent.services().create(request)).await?;
     warnings(&created.warnings);
     line(client::id(&created))?;

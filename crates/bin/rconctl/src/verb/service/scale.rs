@@ -46,10 +46,10 @@ async fn scale(agent: &Agent, service: &str, replicas: u64) -> Result<v1::Servic
             let failure = Failure::new(FailureKind::InvalidArgument, format!("service `{}` is global and cannot be scaled", spec.name));
             return Err(failure.hint("it runs one task on each eligible node; choose those with `service update --constraint-add`").into());
         }
-        Ok(v1::ServiceSpec { replicas: Some(replicas), ..spec })
+        Ok(v1::UpdateServiceRequest { spec: Some(v1::ServiceSpec { replicas: Some(replicas), ..spec }), ..Default::default() })
     };
     let current = client::inspect(agent, service).await?;
-    Box::pin(client::update(agent, current, None, edit)).await
+    Box::pin(client::update(agent, current, edit)).await
 }
 
 fn assignment(text: &str) -> Result<(String, u64), &'static str> {

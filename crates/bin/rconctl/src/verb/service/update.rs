@@ -4,9 +4,9 @@ use clap::Args as ClapArgs;
 use rcon_proto::{policy::labels, v1};
 
 use super::{
-    client,
-    image::ImageFlags,
-    rollback,
+    Unprotect, client,
+    image::{ImageFlags, with_default_tag},
+    named_protection, rollback,
     spec::{ListEdits, Settings, check, values},
     wait::WaitFlags,
 };
@@ -43,40 +43,35 @@ pub struct Args {
     #[command(flatten)]
     policy: PolicyEdits,
     #[command(flatten)]
+    unprotect: Unprotect,
+    #[command(flatten)]
     settings: Settings,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let current = client::inspect(agent, &args.service).await?;
-    // Before the registry is asked, so that a mistake is reported at once.
     let edited = args.edit(&current)?;
     if args.rollback {
         if edited != client::spec(&current) {
             return Err(invalid("--rollback restores the previous specification, and cannot be combined with flags that change it"));
         }
-        return rollback::roll_back(agent, args.service, &args.wait).await;
+        return rollback::roll_back(agent, args.service, args.unprotect.unprotect, &args.wait).await;
     }
     if edited.mode().is_job() && edited.schedule.is_empty() && args.image.is_none() && edited == client::spec(&current) {
         crate::output::warnings(&["nothing has changed, so the job does not run again; add --force to run it".to_owned()]);
     }
     crate::output::warnings(&args.warnings(&edited));
     let current_image = edited.task.and_then(|task| task.container).unwrap_or_default().image;
-    let image = match &args.image {
-        Some(image) => Some(args.resolution.resolve_update(agent, image, &current_image).await?),
+    let login = args.resolution.login(args.image.as_ref().unwrap_or(&current_image)).await?;
+    let lookup_login = match &args.image {
+        Some(image) => args.resolution.lookup_login(image).await?,
         None => None,
     };
-    if args.force && image.is_none() {
-        args.resolution.warn_if_kept(agent, &current_image).await;
-    }
-    let login = args.resolution.login(args.image.as_ref().unwrap_or(&current_image)).await?;
-    let edit = |view: &v1::ServiceView| -> Result<v1::ServiceSpec, crate::report::Report> {
-        let mut spec = args.edit(view)?;
-        image.iter().for_each(|image| image.apply(&mut spec));
-        Ok(spec)
+    let edit = |view: &v1::ServiceView| -> Result<v1::UpdateServiceRequest, Report> {
+        Ok(v1::UpdateServiceRequest { login: login.clone(), lookup_login: lookup_login.clone(), ..args.request(view)? })
     };
-    Box::pin(super::image_volumes::warn(agent, &[&edit(&current)?], image.is_none() || args.resolution.no_resolve_image)).await;
-    let updated = Box::pin(client::update(agent, current, login, edit)).await?;
+    let updated = Box::pin(client::update(agent, current, edit)).await?;
     crate::output::warnings(&updated.warnings);
     line(&args.service)?;
     args.wait.until_converged(agent, vec![updated]).await
@@ -87,6 +82,21 @@ impl Args {
     pub(super) fn warnings(&self, edited: &v1::ServiceSpec) -> Vec<String> {
         let warning = "--force does not start a job that has a schedule; it runs at its next scheduled time";
         Vec::from_iter((self.force && !edited.schedule.is_empty()).then(|| warning.to_owned()))
+    }
+
+    /// The request that the flags describe, without logins.
+    fn request(&self, view: &v1::ServiceView) -> Result<v1::UpdateServiceRequest, Report> {
+        let mut spec = self.edit(view)?;
+        let unprotect = [self.unprotect.unprotect.clone(), named_protection(&client::spec(view), &spec)].concat();
+        let mut source = v1::ImageSource { resolution: v1::ImageResolution::Never.into(), ..Default::default() };
+        if let Some(image) = &self.image {
+            let task = spec.task.get_or_insert_default();
+            task.container.get_or_insert_default().image = with_default_tag(image);
+            // They are those of the old image.
+            task.placement.get_or_insert_default().platforms.clear();
+            source = self.resolution.source();
+        }
+        Ok(v1::UpdateServiceRequest { spec: Some(spec), image: Some(source), unprotect, ..Default::default() })
     }
 
     /// The service's specification with the changes of all flags but `--image`.

@@ -9,8 +9,7 @@ use rcon_types::mount::clean_target;
 const WARNINGS: usize = 8;
 
 /// The image of a service that writes to a named volume. No other service gets a warning.
-#[must_use]
-pub fn image_to_check(spec: &v1::ServiceSpec) -> Option<&str> {
+pub(super) fn image_to_check(spec: &v1::ServiceSpec) -> Option<&str> {
     let task = spec.task.as_ref().filter(|task| task.named_volumes().any(|(mount, _)| !mount.read_only))?;
     Some(&task.container.as_ref()?.image)
 }
@@ -18,12 +17,10 @@ pub fn image_to_check(spec: &v1::ServiceSpec) -> Option<&str> {
 /// Warns of each declared path without a mount, if it is below a named volume or one of those is at a path that is not declared.
 ///
 /// Otherwise the user has chosen among the image's volumes, as with MongoDB's `/data/db` and `/data/configdb`.
-#[must_use]
-pub fn warnings(spec: &v1::ServiceSpec, declared: &[String]) -> Vec<String> {
+pub(super) fn warnings(spec: &v1::ServiceSpec, declared: &[String]) -> Vec<String> {
     let clean = |path: &String| clean_target(&format!("/{path}")).ok();
     let declared: BTreeSet<String> = declared.iter().filter_map(clean).collect();
-    let mounts = spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts);
-    let mounted: BTreeSet<String> = mounts.filter_map(|mount| clean(&mount.target)).collect();
+    let mounted: BTreeSet<String> = mounts(spec).filter_map(|mount| clean(&mount.target)).collect();
     let written = spec.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(|(mount, _)| !mount.read_only);
     let named: Vec<(String, &str)> = written.filter_map(|(mount, volume)| Some((clean(&mount.target)?, volume.name.as_str()))).collect();
     let warning = |path: &String| {
@@ -36,6 +33,10 @@ pub fn warnings(spec: &v1::ServiceSpec, declared: &[String]) -> Vec<String> {
         ))
     };
     declared.difference(&mounted).filter_map(warning).take(WARNINGS).collect()
+}
+
+pub(super) fn mounts(spec: &v1::ServiceSpec) -> impl Iterator<Item = &v1::Mount> {
+    spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts)
 }
 
 #[cfg(test)]

@@ -1,0 +1,61 @@
+//! Copies the images that no registry has, before services are written with them.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::v1;
+use rcon_rpc::{Channel, status_to_failure, v1::images_client::ImagesClient};
+use rcon_rules::text::printable;
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind};
+use tokio::time::timeout;
+
+use super::{choice::image_of, concurrently};
+use crate::{limits::LOADED_IMAGE_SEARCH, shared::Shared};
+
+/// Copies those new images of `specs` that no registry has to the managers. It fails if a build is gone.
+///
+/// Too few copies are a warning: the service can run from those that exist, and the managers keep trying.
+pub(crate) async fn secure(shared: &Shared, before: &State, specs: &[&v1::ServiceSpec]) -> Result<Vec<String>, Failure> {
+    let Ok(channel) = shared.daemon() else { return Ok(Vec::new()) };
+    let copied =
+        concurrently(new_images(before, specs), |(image, is_built)| copy(ImagesClient::new(channel.clone()), image, is_built)).await;
+    copied.into_values().filter_map(Result::transpose).collect()
+}
+
+/// The pinned images that their services do not have yet, each with `has_built_image`.
+fn new_images(before: &State, specs: &[&v1::ServiceSpec]) -> BTreeSet<(String, bool)> {
+    let current = |name: &str| image_of(before.service(before.service_by_name(name)?)?.spec.as_ref()?);
+    let mut images = BTreeSet::new();
+    for spec in specs {
+        let image = image_of(spec).filter(|image| image.contains('@') && Some(*image) != current(&spec.name));
+        images.extend(image.map(|image| (image.to_owned(), spec.has_built_image)));
+    }
+    images
+}
+
+/// Returns a warning.
+async fn copy(mut client: ImagesClient<Channel>, image: String, is_built: bool) -> Result<Option<String>, Failure> {
+    if !is_built {
+        let request = v1::ResolveImageRequest { image: image.clone(), search: v1::ImageSearch::Nodes.into(), ..Default::default() };
+        let found = timeout(LOADED_IMAGE_SEARCH, Box::pin(client.resolve(request))).await;
+        if !matches!(found, Ok(Ok(found)) if found.get_ref().is_local_build) {
+            return Ok(None);
+        }
+    }
+    let warning = match Box::pin(client.replicate(v1::PinnedImage { image: image.clone() })).await {
+        Ok(replicated) => replicated.into_inner().warning,
+        Err(status) => format!("image {image} was not copied to the managers: {}", status_to_failure(status).message),
+    };
+    if warning.is_empty() {
+        return Ok(None);
+    }
+    match Box::pin(client.keep_copy(v1::PinnedImage { image: image.clone() })).await.map_err(status_to_failure) {
+        Err(failure) if failure.kind == FailureKind::NotFound => {
+            let message = format!("no node has image `{}` any more; nothing was changed", printable(&image));
+            let hint = "a prune has removed it, or its node is down; build or load it again, and repeat the command";
+            Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+        }
+        // After any other failure, another node may still have it.
+        _ => Ok(Some(printable(&warning))),
+    }
+}
