@@ -39,7 +39,8 @@ pub(super) async fn wait(shared: &Shared, references: &[String]) -> Result<v1::A
     }
 }
 
-fn pending_nodes(state: &State, services: &[ServiceId], applied_revision: impl Fn(NodeId) -> u64) -> v1::AwaitPolicyResponse {
+/// The nodes whose tasks may still have earlier lists.
+pub(crate) fn pending_nodes(state: &State, services: &[ServiceId], applied_revision: impl Fn(NodeId) -> u64) -> v1::AwaitPolicyResponse {
     let (mut lagging, mut unsupported, mut down) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (id, service) in services.iter().filter_map(|id| Some((*id, state.service(*id)?))) {
         let needs = PolicyNeeds::of(service.spec.as_ref().and_then(|spec| spec.policy.as_ref()), false);

@@ -23,11 +23,21 @@ pub(crate) fn list(state: &State) -> Vec<v1::RouteView> {
     if state.routes().next().is_none() {
         return Vec::new();
     }
+    views(state, state.routes())
+}
+
+/// Whether no proxy has either connected to a task of a route or reported a problem.
+pub(crate) fn is_unreached(state: &State, view: &v1::RouteView) -> bool {
+    view.route.as_ref().is_some_and(|route| Proxies::of(state).all_await(route, &view.service_name))
+}
+
+/// These routes, each given with its service.
+pub(crate) fn views<'a>(state: &'a State, routes: impl Iterator<Item = (ServiceId, &'a v1::Route)>) -> Vec<v1::RouteView> {
     let proxies = Proxies::of(state);
     let of_cluster = ingress_problem(state).map(|problem| (v1::RouteState::Failing, problem));
     let of_proxies = proxy_problem(state).map(|problem| (severity(proxies.all_have_problems()), problem));
     let mut services: BTreeMap<ServiceId, (Backends<'_>, ClosedPorts<'_>)> = BTreeMap::new();
-    let views = state.routes().map(|(id, route)| {
+    let views = routes.map(|(id, route)| {
         let (backends, closed) = services.entry(id).or_insert_with(|| (Backends::of(state, id), ClosedPorts::of(state, id)));
         let awaited_nodes = if route.is_redirect() { Vec::new() } else { proxies.awaited(route, backends.service) };
         let found = [

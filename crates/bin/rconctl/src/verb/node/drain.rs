@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rcon_compat::service::progress::{problems, unfinished_requests};
 use rcon_proto::v1::{self, ReplicationPhase, TaskCause, TaskState};
 use rcon_rules::text::printable;
 use rcon_types::{Availability, Failure, FailureKind};
@@ -15,7 +16,7 @@ use crate::{
     report::{ExitCode, Outcome, Report},
     verb::service::{
         client,
-        wait::{Frame, Poller, Screen, interruptible, problems, unfinished},
+        wait::{Frame, Poller, Screen, interruptible},
     },
     verb::volume::{STALL, standby},
 };
@@ -116,7 +117,7 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots, timers: &mut Timer
     notes.extend(newest.iter().filter_map(warning));
     let ended = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
     let last_of_slots = ended.chunk_by(|a, b| a.name == b.name).filter_map(<[_]>::first);
-    notes.extend(unfinished::warning(last_of_slots.filter(|view| drained.contains_key(&view.name))));
+    notes.extend(unfinished_requests(last_of_slots.filter(|view| drained.contains_key(&view.name))));
     Ok(Progress { frame: frame(format!("no task runs on {shown}"), Vec::new()), done: Some(notes) })
 }
 

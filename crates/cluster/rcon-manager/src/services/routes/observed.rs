@@ -41,23 +41,26 @@ impl<'a> Proxies<'a> {
     /// The first nodes that have yet to report a connection to a task of the route, or a problem.
     pub(super) fn awaited(&self, route: &v1::Route, service: &str) -> Vec<String> {
         let wanted = fingerprint(&route.host, &route.path, service);
-        let awaited = self.nodes.iter().filter(|node| {
-            node.ingress_problem.is_none()
-                && node.connected_routes.len() < MAX_CONNECTED_ROUTES
-                && node.connected_routes.binary_search(&wanted).is_err()
-                && !node.route_faults.iter().any(|fault| fault.host == route.host && fault.path == route.path)
-        });
-        awaited.take(NAMED).map(|node| node.hostname.clone()).collect()
+        self.nodes.iter().filter(|node| awaits(node, route, wanted)).take(NAMED).map(|node| node.hostname.clone()).collect()
+    }
+
+    pub(super) fn all_await(&self, route: &v1::Route, service: &str) -> bool {
+        let wanted = fingerprint(&route.host, &route.path, service);
+        self.nodes.iter().all(|node| awaits(node, route, wanted))
     }
 
     /// A proxy without requests may miss a fault, so one report of the tasks' behaviour stands for all nodes.
     pub(super) fn fault(&self, route: &'a v1::Route, service: &str) -> Option<(RouteState, Problem)> {
         let (reports, port) = (self.faults.get(&route.key())?, route.port);
-        let &(node, kind) = reports.iter().max_by_key(|(_, kind)| *kind)?;
+        let &(node, kind) = reports.iter().max_by_key(|(_, kind)| (*kind != RouteFaultKind::ServerErrors, *kind))?;
         let logs = format!("see `rconctl service logs {service}`");
         let problem = match kind {
             RouteFaultKind::PartlyRefused => {
                 return Some((RouteState::Degraded, (format!("some tasks refuse connections on port {port}"), logs)));
+            }
+            // The route answers, and the cause may be outside the service.
+            RouteFaultKind::ServerErrors => {
+                return Some((RouteState::Degraded, ("the tasks answer most requests with a 5xx status".to_owned(), logs)));
             }
             RouteFaultKind::Refused => {
                 (format!("the tasks refuse connections on port {port}"), format!("they must listen on 0.0.0.0:{port}; {logs}"))
@@ -73,13 +76,20 @@ impl<'a> Proxies<'a> {
                 (format!("the tasks send no valid {protocol} response on port {port}"), format!("{other}; {logs}"))
             }
             RouteFaultKind::Unreachable => {
-                let nodes: Vec<&str> = reports.iter().map(|(node, _)| *node).collect();
+                let nodes: Vec<&str> = reports.iter().filter(|(_, own)| *own == kind).map(|(node, _)| *node).collect();
                 let message = format!("no task can be reached from {}", abridged(&nodes, NAMED));
                 (message, format!("`rconctl network doctor {node} {service}` shows why"))
             }
         };
         Some((severity(kind != RouteFaultKind::Unreachable || reports.len() >= self.nodes.len()), problem))
     }
+}
+
+fn awaits(node: &v1::NodeDescription, route: &v1::Route, fingerprint: u32) -> bool {
+    node.ingress_problem.is_none()
+        && node.connected_routes.len() < MAX_CONNECTED_ROUTES
+        && node.connected_routes.binary_search(&fingerprint).is_err()
+        && !node.route_faults.iter().any(|fault| fault.host == route.host && fault.path == route.path)
 }
 
 /// The serving tasks of a service that do not listen on one of their ports.

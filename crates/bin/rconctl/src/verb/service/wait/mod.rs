@@ -1,45 +1,34 @@
-//! Waiting until services have converged, with progress on standard output.
-//!
-//! This file polls the managers; [`convergence`] decides when the wait is over, and [`frame`] what is shown.
+//! Waiting for the leader's verdict, with progress on standard output. The managers decide; this only prints.
 
-mod convergence;
-mod crash_loop;
-mod dependencies;
-mod frame;
-mod last_lines;
 pub mod paths;
 mod poller;
-pub mod ports;
 mod screen;
-pub mod unfinished;
-mod urls;
 
-use std::time::{Duration, Instant};
-
-use clap::Args;
-use convergence::{Convergence, Verdict};
-pub use frame::{Frame, problems};
-pub use poller::Poller;
-use rcon_proto::v1;
-pub use screen::Screen;
-
-use super::{client, state};
-use crate::{
-    connect::Agent,
-    output::warnings,
-    report::{ExitCode, Outcome, Report},
-    verb::{
-        policy::wait::{changes_only_policy, until_enforced},
-        stack::wait as stack_wait,
-    },
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
 };
 
-/// The most slots of a service that each poll examines for errors.
-const SLOTS_EXAMINED: u32 = 200;
-/// The most slots whose history each poll reads, to learn why their tasks were replaced.
-const HISTORIES_EXAMINED: usize = 8;
+use clap::Args;
+pub use poller::Poller;
+use rcon_compat::service::progress::{log_problem, problem_text, verdict_failure};
+use rcon_proto::v1::{self, VerdictState};
+use rcon_rpc::tonic::Streaming;
+use rcon_rules::text::printable;
+use rcon_types::{Failure, FailureKind};
+pub use screen::{Frame, Screen};
+
+use super::client;
+use crate::{
+    connect::{Agent, answer},
+    output::{line, warnings},
+    report::{ExitCode, Outcome, Report},
+};
+
 /// How long a wait without progress output may last before it says what it is waiting for.
 const QUIET_PATIENCE: Duration = Duration::from_secs(10);
+/// A manager sends an update every 2 s. After this time without one, the call is repeated.
+const SILENCE: Duration = Duration::from_secs(20);
 /// The exit code of a process that SIGINT ends.
 const INTERRUPTED: u8 = 130;
 
@@ -52,83 +41,54 @@ pub struct WaitFlags {
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
-    #[arg(skip)]
-    ends_at_crash_loop: bool,
 }
 
 impl WaitFlags {
-    /// The flags of a verb that waits.
-    pub const fn waiting(quiet: bool) -> Self {
-        Self { detach: false, quiet, ends_at_crash_loop: false }
-    }
-
-    /// Whether a service that keeps crashing is a failure. Otherwise it is waited for without a limit.
-    pub const fn ending_at_crash_loop(self, ends_at_crash_loop: bool) -> Self {
-        Self { ends_at_crash_loop, ..self }
-    }
-
     /// Waits for services as the managers returned them after a change, unless the flags say not to.
     pub async fn until_converged(&self, agent: &Agent, changed: Vec<v1::ServiceView>) -> Outcome {
-        if self.detach || changed.is_empty() {
-            warnings(&ports::warnings_of_change(agent, &changed).await);
+        let endpoint = |spec: &Option<v1::ServiceSpec>| spec.as_ref().and_then(|spec| spec.endpoint.clone());
+        let has_new_ports =
+            |service: &v1::Service| !service.ports.is_empty() && endpoint(&service.spec) != endpoint(&service.previous_spec);
+        let services = changed.iter().flat_map(|view| &view.service).filter(|service| !self.detach || has_new_ports(service));
+        let services = services.map(|service| v1::AwaitedService {
+            service_id: service.id.clone(),
+            spec_version: service.spec_version,
+            template_id: service.template_id.clone(),
+        });
+        let request = v1::AwaitRequest { services: services.collect(), detach: self.detach, ..Default::default() };
+        if request.services.is_empty() {
             return Ok(ExitCode::SUCCESS);
         }
-        self.until_served(agent, &changed, None).await
-    }
-
-    /// Waits for `changed`, and lists their routes, or the ports and routes of all services of their `stack`. Failures are printed last.
-    pub async fn until_served(&self, agent: &Agent, changed: &[v1::ServiceView], stack: Option<&str>) -> Outcome {
+        if self.detach {
+            let update = async { next(&mut answer(agent.services().await_verdict(request)).await?).await };
+            warnings(&Box::pin(update).await.unwrap_or_default().warnings);
+            return Ok(ExitCode::SUCCESS);
+        }
         let names: Vec<&str> = changed.iter().map(client::name).collect();
-        let command = if names.is_empty() { "route ls".to_owned() } else { format!("service ps {}", names.join(" ")) };
         let wait = async {
-            let services = Box::pin(watch(agent, changed, Screen::new(self.quiet), self.ends_at_crash_loop, stack.is_some())).await?;
-            let listed = Box::pin(self.list(agent, changed, &services, stack)).await;
-            if let Err(report) = listed {
-                warnings(&[format!(
-                    "could not list the addresses or check the paths between nodes: {}; `rconctl route ls` shows the routes",
-                    report.summary()
-                )]);
-            }
-            Ok(Box::pin(report_failures(agent, changed, services)).await)
+            let verdicts = Box::pin(Printer::new(self.quiet).verdicts(agent, request)).await?;
+            verdicts.iter().for_each(|verdict| report(verdict, None));
+            Ok(if verdicts.iter().all(|verdict| verdict.state() == VerdictState::Serving) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         };
-        interruptible(&format!("Use `rconctl {command}` to check progress."), wait).await
+        interruptible(&format!("Use `rconctl service ps {}` to check progress.", names.join(" ")), wait).await
     }
+}
 
-    /// Prints the missing paths and ports, the states that the progress has left open, and the addresses.
-    async fn list(&self, agent: &Agent, changed: &[v1::ServiceView], services: &[Watched], stack: Option<&str>) -> Result<(), Report> {
-        let all = match stack {
-            Some(name) => stack_wait::services(agent, name).await?,
-            None => changed.to_vec(),
+/// Waits for a release, and prints all from its progress to its verdict.
+pub async fn until_released(agent: &Agent, stack: &str, release: u64, quiet: bool) -> Outcome {
+    let wait = async {
+        let request = v1::AwaitRequest { stack: stack.to_owned(), release, ..Default::default() };
+        let verdict = Box::pin(Printer::new(quiet).verdicts(agent, request)).await?.remove(0);
+        let outcome = match verdict.state() {
+            VerdictState::Serving if quiet => return Ok(ExitCode::SUCCESS),
+            VerdictState::Serving => return line(format_args!("Release {release} of stack {stack} is serving")),
+            VerdictState::Superseded => "was superseded",
+            VerdictState::Failed | VerdictState::Progressing => "has failed",
         };
-        let failed: Vec<&String> =
-            services.iter().filter(|service| matches!(service.verdict, Verdict::Failed(_))).map(|service| &service.id).collect();
-        // Unchanged services count too, or a repeated deploy would look as if it had fixed a missing path.
-        let running = all.iter().filter(|view| stack.is_some() || !changes_only_policy(view)).map(client::id);
-        let checked = running.filter(|id| !failed.contains(&id)).collect();
-        let (paths, ports) = tokio::join!(Box::pin(paths::warnings(agent, checked, true)), Box::pin(ports::warnings(agent, &all)));
-        warnings(&[paths, ports].concat());
-        let routes = urls::read(agent, &all, failed.is_empty(), self.quiet).await;
-        let mut frames = vec![Frame::default(); services.len()];
-        for ((service, view), frame) in services.iter().zip(changed).zip(&mut frames) {
-            if service.awaits_state && !self.quiet {
-                let serves = !service.lacks_port && urls::not_serving(view, &routes).is_empty();
-                let is_unchecked = routes.is_empty() && state::has_routes(view);
-                let word = if is_unchecked {
-                    None
-                } else if serves {
-                    Some("running")
-                } else {
-                    urls::state_word(agent, view, &routes).await
-                };
-                *frame = Frame::of_state(&service.name, word.unwrap_or("in an unknown state"));
-            }
-        }
-        Screen::new(self.quiet).show(Frame::join(services.iter().map(|service| service.name.as_str()).zip(&frames)))?;
-        if stack.is_some() && !self.quiet {
-            stack_wait::list_ports(agent, &all).await?;
-        }
-        urls::report(agent, &all, &routes, self.quiet).await
-    }
+        report(&verdict, Some(format!("release {release} of stack {stack} {outcome}")));
+        Ok(ExitCode::FAILURE)
+    };
+    interruptible(&format!("Use `rconctl stack history {stack}` to check progress."), wait).await
 }
 
 /// Runs a wait until it ends or the user presses Ctrl-C, which leaves the cluster to carry on.
@@ -144,118 +104,87 @@ pub async fn interruptible(notice: &str, wait: impl Future<Output = Outcome>) ->
     }
 }
 
-struct Watched {
-    id: String,
-    name: String,
-    convergence: Convergence,
-    verdict: Verdict,
-    frame: Frame,
-    warnings: Vec<String>,
-    /// Its tasks have converged, and its last line depends on its routes and ports.
-    awaits_state: bool,
-    lacks_port: bool,
-    /// The log of a task that keeps crashing; `None` until one has been read.
-    crash_log: Option<Vec<frame::Problem>>,
+/// Prints the updates of a wait.
+struct Printer {
+    is_quiet: bool,
+    started: Instant,
+    screen: Screen,
+    services: BTreeMap<String, v1::ServiceProgress>,
 }
 
-async fn watch(
-    agent: &Agent,
-    changed: &[v1::ServiceView],
-    mut screen: Screen,
-    ends_at_crash_loop: bool,
-    ends_at_failing_job: bool,
-) -> Result<Vec<Watched>, Report> {
-    Box::pin(until_enforced(agent, changed)).await?;
-    let new = |view| Watched {
-        id: client::id(view),
-        name: client::name(view).to_owned(),
-        convergence: Convergence::new(view),
-        verdict: Verdict::Converging,
-        frame: Frame::default(),
-        warnings: Vec::new(),
-        awaits_state: false,
-        lacks_port: false,
-        crash_log: None,
-    };
-    let mut services: Vec<Watched> = changed.iter().map(new).collect();
-    let (started, mut poller) = (Instant::now(), Poller::new());
-    let mut last_progress = started;
-    loop {
-        let failed: Vec<String> =
-            services.iter().filter(|service| matches!(service.verdict, Verdict::Failed(_))).map(|service| service.name.clone()).collect();
-        for service in services.iter_mut().filter(|service| !service.verdict.is_final()) {
-            if let Some((view, tasks)) = poller.tolerate(observe(agent, &service.id).await)? {
-                let mut verdict = service.convergence.observe(&view, &tasks, started.elapsed());
-                if !crash_loop::is_stalled(&view, &tasks) {
-                    last_progress = Instant::now();
-                } else if ends_at_crash_loop && !verdict.is_final() {
-                    verdict = crash_loop::verdict(&view, &tasks, last_progress.elapsed()).unwrap_or(verdict);
-                } else if ends_at_failing_job && !verdict.is_final() {
-                    verdict = crash_loop::job_verdict(&view, &tasks, last_progress.elapsed()).unwrap_or(verdict);
-                }
-                service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
-                service.frame = Frame::of_service(&view, &tasks, &service.verdict);
-                service.warnings = frame::task_warnings(&tasks);
-                service.awaits_state = service.verdict == Verdict::Converged && frame::awaits_state(&view, &tasks);
-                service.lacks_port = !state::closed_ports(&tasks).is_empty();
-                if let Some(task) =
-                    last_lines::repeated_crash(&tasks).filter(|_| service.crash_log.is_none() && !service.verdict.is_final())
-                {
-                    service.crash_log = Some(Box::pin(last_lines::of_task(agent, task)).await.into_iter().collect());
-                }
-                service.frame.problems.extend(service.crash_log.iter().flatten().cloned());
-            }
-        }
-        screen.show(Frame::join(services.iter().map(|service| (service.name.as_str(), &service.frame))))?;
-        if started.elapsed() > QUIET_PATIENCE {
-            services.iter().filter(|service| !service.verdict.is_final()).for_each(|service| screen.warn_if_quiet(&service.frame));
-        }
-        if services.iter().all(|service| service.verdict.is_final()) {
-            break;
-        }
-        poller.pause().await;
+impl Printer {
+    fn new(is_quiet: bool) -> Self {
+        Self { is_quiet, started: Instant::now(), screen: Screen::new(is_quiet), services: BTreeMap::new() }
     }
-    if !changed.is_empty() {
-        warnings(&Box::pin(unfinished::of_change(agent, changed)).await);
-    }
-    for service in &services {
-        warnings(&service.warnings);
-        if let Verdict::Degraded(warning) = &service.verdict {
-            warnings(std::slice::from_ref(warning));
+
+    /// At least one. The call is repeated after a lost leader or connection.
+    async fn verdicts(mut self, agent: &Agent, request: v1::AwaitRequest) -> Result<Vec<v1::Verdict>, Report> {
+        let mut poller = Poller::new();
+        loop {
+            let error = match answer(agent.services().await_verdict(request.clone())).await {
+                Err(report) => report,
+                Ok(mut updates) => loop {
+                    let mut update = match next(&mut updates).await {
+                        Ok(update) => update,
+                        Err(report) => break report,
+                    };
+                    poller.tolerate(Ok(()))?;
+                    self.print(&mut update)?;
+                    if let Some(verdict) = update.verdict {
+                        return Ok([vec![verdict], update.further_verdicts].concat());
+                    }
+                },
+            };
+            let lost = |report: Report| report.failure().clone().during("the change is stored, but its outcome is unknown");
+            poller.tolerate::<()>(Err(error)).map_err(lost)?;
+            poller.pause().await;
         }
     }
-    Ok(services)
+
+    fn print(&mut self, update: &mut v1::AwaitUpdate) -> Result<(), Report> {
+        if !update.progress.is_empty() {
+            self.services.extend(update.progress.drain(..).map(|progress| (progress.name.clone(), progress)));
+            let frame = self.frame();
+            self.screen.show(frame)?;
+        }
+        for service in self.services.values().filter(|service| !service.is_final && self.started.elapsed() > QUIET_PATIENCE) {
+            self.screen.warn_if_quiet(&service.problems);
+        }
+        warnings(&update.warnings);
+        for problem in &update.problems {
+            let [title, detail, remedy] = [&problem.title, &problem.detail, &problem.remedy].map(|text| printable(text));
+            warnings(&[format!("{title}: {detail}\n  hint: {remedy}")]);
+        }
+        update.lines.iter().filter(|_| !self.is_quiet).try_for_each(|text| line(printable(text)).map(drop))
+    }
+
+    /// If there are several services, each line begins with its service's name.
+    fn frame(&self) -> Frame {
+        let mut frame = Frame::default();
+        for (name, service) in &self.services {
+            let prefix = if self.services.len() == 1 { String::new() } else { format!("{} | ", printable(name)) };
+            frame.lines.extend(service.lines.iter().map(|own| (format!("{prefix}{}", own.label), own.state.clone())));
+            frame.problems.extend_from_slice(&service.problems);
+        }
+        frame
+    }
 }
 
-async fn report_failures(agent: &Agent, changed: &[v1::ServiceView], services: Vec<Watched>) -> ExitCode {
-    let mut code = ExitCode::SUCCESS;
-    for (service, view) in services.into_iter().zip(changed) {
-        if let Verdict::Failed(failure) = service.verdict {
-            Report::from(failure).print();
-            if let Some(log) = Box::pin(last_lines::of_failure(agent, view)).await {
-                eprintln!("{log}");
-            }
-            code = ExitCode::FAILURE;
-        }
-    }
-    code
+async fn next(updates: &mut Streaming<v1::AwaitUpdate>) -> Result<v1::AwaitUpdate, Report> {
+    let update = tokio::time::timeout(SILENCE, updates.message()).await.unwrap_or(Ok(None))?;
+    update.ok_or_else(|| Failure::new(FailureKind::Unavailable, "the manager has stopped answering").into())
 }
 
-/// A service and the newest task of its slots. Where that replaces another and is not running, it is followed by its predecessors.
-async fn observe(agent: &Agent, id: &str) -> Result<(v1::ServiceView, Vec<v1::TaskView>), Report> {
-    let view = client::inspect(agent, id).await?;
-    let request = v1::ListTasksRequest { services: vec![id.to_owned()], ..Default::default() };
-    let mut tasks = client::tasks(agent, v1::ListTasksRequest { newest_only: SLOTS_EXAMINED, ..request.clone() }).await?;
-    let is_replacing = |task: &v1::Task| task.sequence > 1 && !matches!(task.state(), v1::TaskState::Running | v1::TaskState::Complete);
-    let replacing = tasks.iter().filter(|view| view.task.as_ref().is_some_and(is_replacing));
-    let filters: Vec<String> = replacing.take(HISTORIES_EXAMINED).map(|view| format!("name={}.", view.name)).collect();
-    if !filters.is_empty() {
-        let histories = client::tasks(agent, v1::ListTasksRequest { filters, ..request }).await?;
-        let with_history = |newest: v1::TaskView| {
-            let history: Vec<_> = histories.iter().filter(|task| task.name == newest.name).cloned().collect();
-            if history.is_empty() { vec![newest] } else { history }
-        };
-        tasks = tasks.into_iter().flat_map(with_history).collect();
+/// Prints a verdict that is not SERVING, as the cause of `subject`.
+fn report(verdict: &v1::Verdict, subject: Option<String>) {
+    if verdict.state() == VerdictState::Serving {
+        return;
     }
-    Ok((view, tasks))
+    Report::from(subject.into_iter().fold(verdict_failure(verdict), |failure, subject| failure.during(subject))).print();
+    if let Some(log) = log_problem(&verdict.task, &verdict.log) {
+        eprintln!("{}", problem_text(&log));
+    }
+    for note in &verdict.notes {
+        eprintln!("note: {}", printable(note));
+    }
 }

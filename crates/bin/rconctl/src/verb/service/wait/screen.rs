@@ -5,9 +5,9 @@ use std::{
     io::{IsTerminal, stdout},
 };
 
-use rcon_proto::v1::WindowSize;
+use rcon_compat::service::progress::problem_text;
+use rcon_proto::v1::{TaskProblem, WindowSize};
 
-use super::Frame;
 use crate::{
     output::{print, warnings},
     report::Report,
@@ -16,6 +16,15 @@ use crate::{
 
 /// The most distinct problems that one command prints.
 const MAX_PROBLEMS: usize = 64;
+
+/// Progress at one moment. Its texts have no control characters.
+#[derive(Debug, Clone, Default)]
+pub struct Frame {
+    /// Labels and their states.
+    pub lines: Vec<(String, String)>,
+    /// Why tasks are not running.
+    pub problems: Vec<TaskProblem>,
+}
 
 /// What has been shown so far.
 #[derive(Default)]
@@ -42,10 +51,10 @@ impl Screen {
     }
 
     /// Prints the problems that a quiet screen has kept back as warnings, each once.
-    pub fn warn_if_quiet(&mut self, frame: &Frame) {
-        for problem in &frame.problems {
+    pub fn warn_if_quiet(&mut self, problems: &[TaskProblem]) {
+        for problem in problems {
             if self.is_quiet && self.problems.len() < MAX_PROBLEMS && self.problems.insert(problem.error.clone()) {
-                warnings(&[problem.to_string()]);
+                warnings(&[problem_text(problem)]);
             }
         }
     }
@@ -55,12 +64,13 @@ impl Screen {
         let mut problems = String::new();
         for problem in frame.problems {
             if self.problems.len() < MAX_PROBLEMS && self.problems.insert(problem.error.clone()) {
-                problems += &format!("{problem}\n");
+                problems += &format!("{}\n", problem_text(&problem));
             }
         }
         let previous = std::mem::replace(&mut self.lines, frame.lines);
         let Some(size) = terminal else {
-            let changed = self.lines.iter().filter(|line| !previous.contains(line));
+            let previous = BTreeSet::from_iter(previous);
+            let changed = self.lines.iter().filter(|line| !previous.contains(*line));
             return changed.fold(problems, |text, (label, state)| text + &format!("{label}: {state}\n"));
         };
         if problems.is_empty() && previous == self.lines {
@@ -78,10 +88,10 @@ impl Screen {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::frame::Problem, *};
+    use super::*;
 
     fn frame(second: &str, error: Option<&str>) -> Frame {
-        let problems = error.map(|error| Problem { task: "web.2".into(), error: error.into(), hint: "add a node".into() });
+        let problems = error.map(|error| TaskProblem { task: "web.2".into(), error: error.into(), hint: "add a node".into() });
         Frame { lines: vec![("1/2".into(), "running".into()), ("2/2".into(), second.into())], problems: problems.into_iter().collect() }
     }
 

@@ -1,62 +1,17 @@
-//! The end of a deploy or a rollback: waits for the services, and says where the stack answers.
+//! Where the published ports of a stack answer. Pure.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use rcon_proto::{convert, v1};
 
-use super::label_filter;
-use crate::{
-    connect::{Agent, answer},
-    output::line,
-    report::{Outcome, Report},
-    verb::service::{client, state, wait::WaitFlags},
-};
+use super::observed;
 
 /// The most ports of one service that are listed.
 const LISTED_PORTS: usize = 8;
 
-/// How a command waits.
-#[derive(Clone, Copy)]
-pub struct Waiting {
-    /// Only warnings and errors are printed.
-    pub quiet: bool,
-    /// A service that keeps crashing fails the command.
-    pub ends_at_crash_loop: bool,
-}
-
-/// Waits for `unsettled`, and then lists the published ports and routes of the whole stack. Only the wait decides the exit code.
-pub async fn until_served(agent: &Agent, stack: &str, unsettled: Vec<v1::ServiceView>, waiting: Waiting) -> Outcome {
-    let Waiting { quiet, ends_at_crash_loop } = waiting;
-    let flags = WaitFlags::waiting(quiet).ending_at_crash_loop(ends_at_crash_loop);
-    Box::pin(flags.until_served(agent, &unsettled, Some(stack))).await
-}
-
-/// The services of a stack.
-pub async fn services(agent: &Agent, stack: &str) -> Result<Vec<v1::ServiceView>, Report> {
-    client::list(agent, vec![label_filter(stack)]).await
-}
-
-/// Prints the published ports of services, each with its problem.
-pub async fn list_ports(agent: &Agent, services: &[v1::ServiceView]) -> Result<(), Report> {
-    let publishing: Vec<_> = services.iter().filter(|view| view.service.iter().any(|service| !service.ports.is_empty())).collect();
-    if publishing.is_empty() {
-        return Ok(());
-    }
-    let node = answer(agent.control().inspect_node(v1::NodeReference { node: "self".to_owned() })).await?.node;
-    let manager = node.and_then(|node| node.description?.control_address.parse::<SocketAddr>().ok()).map(|address| address.ip());
-    for view in publishing {
-        let request = v1::ListTasksRequest { services: vec![client::id(view)], ..Default::default() };
-        let tasks = if view.suspect_tasks > 0 { client::tasks(agent, request).await? } else { Vec::new() };
-        for text in port_lines(view, &state::closed_ports(&tasks), manager) {
-            line(text)?;
-        }
-    }
-    Ok(())
-}
-
-/// `closed` has a port once for each task that does not listen on it.
-fn port_lines(view: &v1::ServiceView, closed: &[u32], manager: Option<IpAddr>) -> Vec<String> {
-    let (name, running) = (client::name(view), view.running_tasks);
+/// The published ports of a service, each with its problem. `closed` has a port once for each task that does not listen on it.
+pub(super) fn port_lines(view: &v1::ServiceView, closed: &[u32], manager: Option<IpAddr>) -> Vec<String> {
+    let (name, running) = (view.service.as_ref().map_or("", observed::name), view.running_tasks);
     let ports = view.service.as_ref().map_or(&[][..], |service| &service.ports);
     let problem = |port: &v1::ServicePort| match closed.iter().filter(|&&target| target == port.target && port.protocol == "tcp").count() {
         _ if running == 0 => ", which has no running task".to_owned(),

@@ -1,0 +1,116 @@
+//! The judgement of the latest change of one service. Pure.
+
+use rcon_compat::policy::{down_warning, pending_causes};
+use rcon_proto::v1::{self, VerdictState};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind, NodeId, ServiceId};
+
+use super::{
+    clock::{Clock, Condition},
+    convergence, observed, stalls, traffic,
+};
+use crate::services::{enforcement::pending_nodes, tasks::add_pending_reasons};
+
+/// Most tasks get a node within this time. Only for the others is the scheduler asked why they have none.
+const PLACEMENT_MS: u64 = 1_000;
+/// How often a service that depends on others is judged.
+const STALLED_POLL_MS: u64 = 1_000;
+/// Enough for a node that has failed to be marked as down, and for a task to stop.
+const ENFORCEMENT_MS: u64 = 30_000;
+/// The applied revisions of nodes are not in the state, so they are polled.
+const ENFORCEMENT_POLL_MS: u64 = 20;
+
+/// The state of a change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Judgement {
+    /// Tasks are still starting or stopping.
+    Converging,
+    /// All tasks run, and must keep running for this many milliseconds, or until something else is confirmed.
+    Verifying(Option<u64>),
+    Serving,
+    /// The change will not succeed without the user.
+    Failed(Failure),
+}
+
+/// A judgement, and what else it has found.
+pub(super) struct Judged {
+    pub judgement: Judgement,
+    /// As in [`v1::Verdict`].
+    pub notes: Vec<String>,
+    /// The service only replaces crashed tasks, or waits for its dependencies.
+    pub is_stalled: bool,
+    pub is_converged: bool,
+}
+
+/// What a judgement knows besides the state.
+pub(super) struct Surroundings<'a> {
+    /// Another service of its stack makes progress.
+    pub is_stack_busy: bool,
+    pub applied_revision: &'a dyn Fn(NodeId) -> u64,
+}
+
+pub(super) fn failure(message: String, hint: String) -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, message).hint(hint)
+}
+
+/// `None` if the service does not exist.
+pub(super) fn judge(state: &State, id: ServiceId, around: &Surroundings<'_>, clock: &mut Clock) -> Option<Judged> {
+    let service = state.service(id)?;
+    let (spec, view, mut tasks) = (service.spec.as_ref()?, rcon_planner::view(state, service), observed::tasks(state, id));
+    if !view.converged && clock.reached(service.updated_ms + PLACEMENT_MS) {
+        add_pending_reasons(state, &mut tasks);
+    }
+    let tasks: Vec<v1::TaskView> = tasks.into_iter().map(|(_, view)| view).collect();
+    let is_stalled = stalls::is_stalled(spec, &tasks);
+    if is_stalled && observed::verdict_state(service.verdict.as_ref()) == VerdictState::Progressing {
+        clock.wake_after(STALLED_POLL_MS);
+    }
+    let of_tasks = convergence::judge(&view, &tasks, clock);
+    let stall = match of_tasks {
+        Judgement::Converging if is_stalled && around.is_stack_busy => {
+            // What it waits for has its own deadline.
+            clock.since_ms = clock.now_ms;
+            None
+        }
+        Judgement::Converging | Judgement::Verifying(_) if !around.is_stack_busy => {
+            stalls::blocked(state, spec, &tasks).or_else(|| stalls::crash_loop(spec, &tasks, clock))
+        }
+        _ => None,
+    };
+    let overdue = if of_tasks == Judgement::Converging { stalls::overdue(&view, &tasks, clock) } else { None };
+    let mut notes = Vec::new();
+    let judgement = match (stall.or(overdue), of_tasks) {
+        (Some(failure), _) | (None, Judgement::Failed(failure)) => Judgement::Failed(failure),
+        (None, Judgement::Serving) => traffic::server_errors(state, id, &view, clock)
+            .or_else(|| traffic::judge(state, id, &view, clock))
+            .unwrap_or_else(|| enforcement(state, id, around, clock, &mut notes)),
+        (None, waiting) => traffic::server_errors(state, id, &view, clock).unwrap_or(waiting),
+    };
+    Some(Judged { judgement, notes, is_stalled, is_converged: view.converged })
+}
+
+/// Equal lists prove nothing: the previous specification may be older than the last change.
+fn enforcement(state: &State, id: ServiceId, around: &Surroundings<'_>, clock: &mut Clock, notes: &mut Vec<String>) -> Judgement {
+    let has_policy = |spec: &Option<v1::ServiceSpec>| spec.as_ref().is_some_and(|spec| spec.policy.is_some());
+    let may_differ =
+        |service: &v1::Service| service.previous_spec.is_some() && (has_policy(&service.spec) || has_policy(&service.previous_spec));
+    if !state.service(id).is_some_and(may_differ) {
+        return Judgement::Serving;
+    }
+    let nodes = pending_nodes(state, &[id], around.applied_revision);
+    let causes = pending_causes(&nodes);
+    if causes.is_empty() {
+        notes.extend(down_warning(&nodes));
+        return Judgement::Serving;
+    }
+    if !clock.lasts(Condition::Unenforced, ENFORCEMENT_MS) {
+        clock.wake_after(ENFORCEMENT_POLL_MS);
+        return Judgement::Verifying(None);
+    }
+    clock.wake_after(STALLED_POLL_MS);
+    let hint = "`rconctl doctor` on such a node shows why; `rconctl service update SERVICE` waits again";
+    Judgement::Failed(Failure {
+        causes,
+        ..failure("the allow lists are stored, but not enforced on every node".to_owned(), hint.to_owned())
+    })
+}
