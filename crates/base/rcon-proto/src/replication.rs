@@ -13,6 +13,9 @@ pub const SIZE_LABEL: &str = "rcon.standby.size";
 /// With [`STANDBY_LABEL`]: the time between two snapshots, such as `30s`.
 pub const INTERVAL_LABEL: &str = "rcon.standby.interval";
 
+/// The kind of the event by which a manager tells its own node that a standby has changed. Users do not see it.
+pub const STANDBY_EVENT: &str = "standby";
+
 /// The time between two snapshots unless another is given.
 pub const DEFAULT_INTERVAL_MS: u64 = 30_000;
 /// The most images on one node.

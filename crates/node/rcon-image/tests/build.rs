@@ -294,3 +294,18 @@ fn a_layer_stays_while_an_image_a_record_or_a_build_has_it() {
     drop(build);
     assert_eq!(node.prune(), [image.id, chain.layers()[0]]);
 }
+
+#[test]
+fn the_result_of_some_sources_outlasts_the_cache_but_not_its_image() {
+    let Some(node) = Node::new() else { return };
+    let (sources, build) = (Digest::of(b"sources"), node.build());
+    let image = publish(&build, &step(&build, "whole", false).chain).unwrap();
+    build.record_result(&sources, image.id).unwrap();
+    drop(build);
+    node.store.forget_steps(&node.store.cached_steps().iter().map(|step| step.key).collect()).unwrap();
+    node.store.collect_garbage(&[]).unwrap();
+    assert_eq!(node.build().lookup_result(&sources).map(|configuration| Digest::of(&configuration)), Some(image.id));
+    assert_eq!(node.build().lookup_result(&Digest::of(b"other sources")), None);
+    node.prune();
+    assert!(node.build().lookup_result(&sources).is_none() && node.store.build_results().is_empty());
+}

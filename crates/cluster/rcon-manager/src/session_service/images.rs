@@ -2,6 +2,8 @@
 //!
 //! Any node can fetch an image whose digest it knows. So a worker gets no list, and only learns which of its own images are needed.
 
+mod copies;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -26,7 +28,7 @@ pub(super) async fn find_needed(shared: &Shared, request: v1::FindNeededImagesRe
 
 pub(super) fn pinned(state: &State) -> v1::ListServiceImagesResponse {
     let images = images(state).into_keys().filter(|image| ImageParts::of(image).digest.is_some());
-    v1::ListServiceImagesResponse { images: images.map(str::to_owned).collect() }
+    v1::ListServiceImagesResponse { images: images.map(str::to_owned).collect(), copies: copies::wanted(state) }
 }
 
 /// Each image with the name of a service that needs it.

@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use rcon_operations::{Session, Source};
+use rcon_operations::{Origin, Session, Source};
 use rcon_proto::v1::{self, build_request::Part};
 use rcon_rpc::{
     batches,
@@ -25,10 +25,11 @@ impl BuildsHandler for BuildsService {
     type BuildSessionStream = Replies<v1::BuildUpdate>;
 
     async fn build_session(&self, request: Request<Streaming<v1::BuildRequest>>) -> Reply<Self::BuildSessionStream> {
+        let manager = request.extensions().get::<Origin>().map(|origin| origin.node);
         let mut messages = request.into_inner();
         let head = head(&mut messages).await?;
         let (requests, queued) = mpsc::channel(REQUESTS);
-        let (builds, session) = (self.0.clone(), Session { incoming: incoming(messages), requests });
+        let (builds, session) = (self.0.clone(), Session { incoming: incoming(messages), requests, manager });
         let started = Box::pin(async move { builds.start_from(head, Source::Session(session)).await });
         // The response ends with the build's updates, whoever can still make requests.
         let updates = stream::once(started).try_flatten().map(Some).chain(stream::once(ready(None))).boxed();

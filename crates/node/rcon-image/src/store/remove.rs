@@ -209,6 +209,7 @@ impl ImageStore {
             tracing::warn!("skipping garbage collection while an image is damaged: its references are unknown");
             return Ok(Collected::default());
         }
+        self.forget_results(images);
         let mut used_blobs: BTreeSet<Digest> = self.pins.all();
         let mut used_layers = used_blobs.clone();
         used_layers.extend(keep);

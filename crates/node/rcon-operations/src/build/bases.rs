@@ -1,4 +1,6 @@
 //! The images that a build reads: found on the node, or pulled with its peers, its mirrors and the client's logins.
+//!
+//! In a build that a manager has forwarded, a tag means what it does on that manager, whatever this node has under it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,9 +9,9 @@ use rcon_build::{
     BuildFailure, Cause, NeededImage, Planned, Planner,
     graph::{Graph, ImageRef, Stage},
 };
-use rcon_image::{BuildContent, Chain, Image, Platform};
+use rcon_image::{BuildContent, Chain, Image, ImageName, PeerImage, Platform, RepositoryDigest};
 use rcon_proto::v1::{self, build_update::Update};
-use rcon_types::{Failure, FailureKind, registry::registry_host};
+use rcon_types::{Failure, FailureKind, NodeId, registry::registry_host};
 
 use super::{BuildParts, blocking, client::Client, dockerfile_name, store_error, unreadable};
 use crate::images;
@@ -20,6 +22,7 @@ pub type ImageChains = BTreeMap<ImageRef, Chain>;
 /// Gets the images for one build.
 pub struct Bases<'a> {
     pub parts: &'a BuildParts,
+    pub manager: Option<NodeId>,
     pub head: &'a v1::BuildHead,
     pub content: &'a Arc<BuildContent>,
     pub client: &'a Client,
@@ -55,17 +58,19 @@ impl Bases<'_> {
         let (store, platform) = (self.parts.engine.images(), images::platform(&wanted.platform)?);
         // A digest has no newer image, and may name a build that no registry has.
         let asks_registry = self.head.pull && !wanted.name.contains('@');
-        if let Some(image) = store.resolve_for(&wanted.name, platform.as_ref()).ok().filter(|_| !asks_registry) {
+        let pinned = if asks_registry { None } else { Box::pin(self.on_manager(&wanted.name, platform.clone())).await? };
+        let name = pinned.unwrap_or_else(|| wanted.name.clone());
+        if let Some(image) = store.resolve_for(&name, platform.as_ref()).ok().filter(|_| !asks_registry) {
             return Ok(image);
         }
         let mut updates = self.parts.images.pull(v1::PullImageRequest {
-            image: wanted.name.clone(),
+            image: name.clone(),
             platform: wanted.platform.clone(),
             credentials: self.head.credentials.get(registry_host(&wanted.name)).cloned(),
             cluster_first: !asks_registry,
         })?;
         // By id, as the name may move again.
-        let mut id = wanted.name.clone();
+        let mut id = name;
         while let Some(update) = updates.try_next().await? {
             if let Some(v1::transfer_update::Update::Done(done)) = &update.update {
                 id.clone_from(&done.id);
@@ -73,6 +78,20 @@ impl Bases<'_> {
             self.client.send(Update::Pull(update)).await;
         }
         store.resolve(&id).map_err(store_error)
+    }
+
+    /// The tag with the digest that it has on the forwarding manager. None if this node's own meaning of it stands.
+    async fn on_manager(&self, tag: &str, platform: Option<Platform>) -> Result<Option<String>, Failure> {
+        let name = tag.parse::<ImageName>().ok().filter(|name| name.digest.is_none());
+        let (Some(manager), Some(name)) = (self.manager, name) else { return Ok(None) };
+        let (copies, platform) = (&self.parts.copies, platform.unwrap_or_else(Platform::host));
+        let own = self.parts.engine.images().resolve_for(tag, Some(&platform)).ok();
+        let pulled_ms = own.filter(|own| own.digests.iter().any(|known| is_of(&name, known))).map(|own| own.created_ms);
+        if let Some(image) = copies.image_on(manager, &name, platform.to_string()).await? {
+            return Ok(pin(&name, &image, true, pulled_ms));
+        }
+        let foreign = copies.image_on(manager, &name, String::new()).await?;
+        Ok(foreign.and_then(|image| pin(&name, &image, false, pulled_ms)))
     }
 
     /// Pins an image, and returns its configuration and its file system.
@@ -91,5 +110,45 @@ impl Bases<'_> {
         let message = format!("the stage at {file}:{line} is for {platform}, and this node has no emulator to execute its `RUN` steps");
         Err(Failure::new(FailureKind::FailedPrecondition, message)
             .hint(format!("install qemu-user-static, which registers `{handler}` with binfmt_misc, or build on a node of that platform")))
+    }
+}
+
+/// Pins a tag to the manager's image. For another platform than that image's, only the registry's index can say what the tag means.
+/// `pulled_ms` is the date of the image that this node has pulled under the tag.
+fn pin(tag: &ImageName, image: &PeerImage, has_platform: bool, pulled_ms: Option<u64>) -> Option<String> {
+    let in_registry = image.digests.iter().find(|known| is_of(tag, known)).map(|known| known.digest);
+    // `--pull` moves the tag only on the building node. The next build must not return to the outdated image.
+    if in_registry.is_some() && pulled_ms.is_some_and(|pulled_ms| pulled_ms > image.created_ms) {
+        return None;
+    }
+    let digest = if has_platform { image.pinned_manifest } else { in_registry? };
+    Some(format!("{}@{digest}", tag.reference))
+}
+
+fn is_of(name: &ImageName, digest: &RepositoryDigest) -> bool {
+    digest.repository == *name.reference.repository()
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_image::Digest;
+
+    use super::*;
+
+    #[test]
+    fn a_tag_means_the_managers_image_unless_this_node_has_pulled_its_successor() {
+        let (tag, manifest, index) = ("base:1".parse::<ImageName>().unwrap(), Digest::of(b"manifest"), Digest::of(b"index"));
+        let built = PeerImage { manifest, manifest_bytes: 0, pinned_manifest: manifest, digests: Vec::new(), created_ms: 2 };
+        let digests = vec![RepositoryDigest { repository: tag.reference.repository().clone(), digest: index }];
+        let pulled = PeerImage { digests, ..built.clone() };
+        for (image, has_platform, pulled_ms, expected) in [
+            (&built, true, Some(3), Some(manifest)),
+            (&built, false, None, None),
+            (&pulled, true, Some(1), Some(manifest)),
+            (&pulled, false, Some(1), Some(index)),
+            (&pulled, true, Some(3), None),
+        ] {
+            assert_eq!(pin(&tag, image, has_platform, pulled_ms), expected.map(|digest| format!("{}@{digest}", tag.reference)));
+        }
     }
 }

@@ -25,6 +25,7 @@ use rcon_build::{Planner, limits, syntax};
 use rcon_engine::Engine;
 use rcon_image::{BuildContent, ImageError, Platform, Reference, Transfers};
 use rcon_networking::{attachments::Notes, networking::Networking};
+use rcon_peers::blobs::ImageCopies;
 use rcon_proto::v1;
 use rcon_session::events::EventLog;
 use rcon_types::{Failure, FailureKind};
@@ -73,6 +74,8 @@ pub struct BuildParts {
     pub images: Images,
     /// Transfers images to and from registries.
     pub transfers: Transfers,
+    /// Asks a manager what the tag of a base image means there.
+    pub copies: ImageCopies,
     /// Connects the `RUN` steps to networks.
     pub networking: Arc<Networking>,
     /// Receives the events of builds.
@@ -126,10 +129,11 @@ impl Builds {
         let mut notes = network::requested(&parts.engine, &head)?;
         parts.networking.check(&mut notes.networks).await?;
         let slot = slots.clone().acquire_owned().await.map_err(internal("could not wait for the other builds"))?;
+        let manager = if let Source::Session(session) = &source { session.manager } else { None };
         let resources = rcon_spawn::boxed(self.prepare(head, source, notes)).await?;
         let (planner, resources) = blocking(move || Ok((parse(&resources).map_err(unreadable(&resources.head))?, resources))).await?;
         let (updates, receiver) = mpsc::channel(UPDATES);
-        rcon_spawn::task(Run { builds: self.clone(), tags, resources, slot }.finish(planner, updates));
+        rcon_spawn::task(Run { builds: self.clone(), tags, manager, resources, slot }.finish(planner, updates));
         Ok(ReceiverStream::new(receiver).boxed())
     }
 

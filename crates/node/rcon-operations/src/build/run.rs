@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rcon_build::{BuildFailure, Planner};
 use rcon_image::{BuildContent, Digest, ImageError, ProtectedImage, Reference, Retention};
 use rcon_proto::v1::{self, build_update::Update};
-use rcon_types::Failure;
+use rcon_types::{Failure, NodeId};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,
@@ -18,7 +18,7 @@ use super::{
     bases::Bases,
     blocking,
     client::{Client, Message},
-    executor::{self, Resources},
+    executor::{self, Built, Resources},
     unless_cancelled,
 };
 
@@ -29,6 +29,7 @@ const HOLD_LIMIT: Duration = Duration::from_secs(24 * 3600);
 pub struct Run {
     pub builds: Builds,
     pub tags: Vec<Reference>,
+    pub manager: Option<NodeId>,
     pub resources: Arc<Resources>,
     pub slot: OwnedSemaphorePermit,
 }
@@ -66,20 +67,20 @@ impl Run {
 
     async fn build(&self, planner: Planner, client: &Client) -> Result<(v1::BuildDone, ProtectedImage), BuildFailure> {
         let Resources { head, content, contexts, cancel, cache, .. } = &*self.resources;
-        let bases = Bases { parts: &self.builds.0.parts, head, content, client };
+        let bases = Bases { parts: &self.builds.0.parts, manager: self.manager, head, content, client };
         let (graph, images) = unless_cancelled(cancel, Box::pin(bases.plan(planner))).await??;
         unless_cancelled(cancel, Box::pin(contexts.receive_directories(&graph, head, cache))).await??;
         if let Some(summary) = contexts.summary() {
             client.send(Update::Output(format!("{summary}\n").into())).await;
         }
         client.warn(graph.warnings.clone()).await;
-        let configuration = executor::execute(&graph, &images, &self.resources, client).await?;
-        let protection = self.builds.0.parts.engine.images().protect(Digest::of(&configuration));
-        Ok((self.publish(configuration).await?, protection))
+        let built = executor::execute(&graph, &images, &self.resources, client).await?;
+        let protection = self.builds.0.parts.engine.images().protect(Digest::of(&built.configuration));
+        Ok((self.publish(built).await?, protection))
     }
 
     /// Stores the image, and writes the tags last.
-    async fn publish(&self, configuration: Vec<u8>) -> Result<v1::BuildDone, Failure> {
+    async fn publish(&self, Built { configuration, sources }: Built) -> Result<v1::BuildDone, Failure> {
         let (resources, tags) = (self.resources.clone(), self.tags.clone());
         let image = blocking(move || {
             let failed = |error: ImageError| error.failure().during("could not store the image");
@@ -94,7 +95,9 @@ impl Run {
                 // Its user holds it by its id.
                 (false, true) => Retention::Kept,
             };
-            resources.content.publish(&manifest, tags, retention).map_err(failed)
+            let image = resources.content.publish(&manifest, tags, retention).map_err(failed)?;
+            sources.map(|sources| resources.content.record_result(&sources, image.id)).transpose().map_err(failed)?;
+            Ok(image)
         })
         .await?;
         let references: Vec<String> = self.tags.iter().map(ToString::to_string).collect();

@@ -3,6 +3,7 @@
 //! | name | contents |
 //! |---|---|
 //! | `steps/` | the records of cached steps; the image store owns them and their layers |
+//! | `results/` | which image a deploy has built from which sources; the image store owns them too |
 //! | `directories/` | cache mounts, and the copies of contexts |
 //! | `work/` | one workspace for each build |
 

@@ -43,7 +43,7 @@ impl Images {
         // Checked before the manager is asked: a deploy may write its services and end between the answer and the removal.
         let candidates: Vec<Arc<Image>> =
             store.list().into_iter().filter(|image| filter.takes(image) && !store.is_protected(&image.id)).collect();
-        let needed = self.needed(&candidates).await.map(|needed| needed.images);
+        let needed = Box::pin(self.needed_with_bases(&candidates)).await;
         let is_unneeded = |image: &Image| needed.as_ref().map_or_else(|_| is_replaceable(image), |needed| !needed.contains_key(&image.id));
         let only = candidates.iter().filter(|image| is_unneeded(image)).map(|image| image.id).collect();
         let pruned = self.engine.prune_images(PruneFilter { only: Some(only), ..filter }).await?;
@@ -57,6 +57,22 @@ impl Images {
             }
         };
         Ok((pruned, warning))
+    }
+
+    /// The needed ones among `images`, and the tagged ones from which a needed image was built. Without those, the next deploy would
+    /// start from another base, or fail.
+    async fn needed_with_bases(&self, images: &[Arc<Image>]) -> Result<BTreeMap<ImageId, v1::NeededImage>, Failure> {
+        let tagged: BTreeSet<ImageId> = images.iter().filter(|image| !image.references.is_empty()).map(|image| image.id).collect();
+        let mut builds = self.ask(|store| Ok(store.build_results())).await?;
+        builds.retain(|(_, bases)| !bases.is_disjoint(&tagged));
+        let asked: Vec<Arc<Image>> = images.iter().chain(builds.iter().map(|(image, _)| image)).cloned().collect();
+        let mut needed = self.needed(&asked).await?.images;
+        for (image, bases) in builds {
+            if let Some(user) = needed.get(&image.id).cloned() {
+                needed.extend(bases.intersection(&tagged).map(|base| (*base, user.clone())));
+            }
+        }
+        Ok(needed)
     }
 
     /// The service for which an image must outlive the removal of its last tag. Fails if `text` is not a tag, but the image itself.

@@ -210,15 +210,20 @@ impl ClusterImages {
         for (node, _) in found.iter().filter(|(_, found)| found.manifest == newest.manifest).take(SOURCES_PER_IMAGE) {
             self.sources.locked().add(*node);
         }
-        let manifest = Digest::from_bytes(newest.manifest[..].try_into().ok()?);
-        Some(PeerImage {
-            manifest,
-            pinned_manifest: newest.pinned_manifest[..].try_into().map_or(manifest, Digest::from_bytes),
-            manifest_bytes: newest.manifest_bytes,
-            created_ms: newest.created_ms,
-            digests: newest.digests.iter().filter_map(|digest| digest.parse().ok()).collect(),
-        })
+        peer_image(newest)
     }
+}
+
+/// None if the answer is malformed.
+pub(super) fn peer_image(found: &v1::FindImageResponse) -> Option<PeerImage> {
+    let manifest = Digest::from_bytes(found.manifest[..].try_into().ok()?);
+    Some(PeerImage {
+        manifest,
+        pinned_manifest: found.pinned_manifest[..].try_into().map_or(manifest, Digest::from_bytes),
+        manifest_bytes: found.manifest_bytes,
+        created_ms: found.created_ms,
+        digests: found.digests.iter().filter_map(|digest| digest.parse().ok()).collect(),
+    })
 }
 
 impl rcon_image::Peers for ClusterImages {

@@ -1,4 +1,5 @@
 //! Keeps the images of services that no registry has on more than one node: on every manager, and on a worker if there is one manager.
+//! The image of any running service is also kept on a second node, and on those of its standbys, so that it never needs its registry again.
 //!
 //! A deploy asks for the copies before it writes ([`ImageCopies::replicate`]). Each manager also follows the services by itself
 //! ([`ImageCopies::run`]), which repairs what a promotion, a lost node or a failed copy leaves.
@@ -9,7 +10,7 @@ mod schedule;
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use rcon_image::{ImageName, Transfers};
+use rcon_image::{ImageName, PeerImage, Transfers};
 use rcon_membership::members::{Member, Members};
 use rcon_proto::v1;
 use rcon_rpc::{
@@ -21,7 +22,7 @@ use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tokio::sync::Semaphore;
 use tracing::info;
 
-use super::candidates::rank;
+use super::{candidates::rank, cluster_images::peer_image};
 use crate::client::Peers;
 
 /// How long a node may take to say whether it has an image. One that has just built it may still be busy.
@@ -108,11 +109,26 @@ impl ImageCopies {
         let copying = rcon_spawn::task(async move {
             let _permit = permit;
             if Box::pin(transfers.copy_from_nodes(&name)).await.map_err(|error| error.failure())? {
-                info!(image = %name, "copied the image of a service that no registry has");
+                info!(image = %name, "copied the image of a service");
             }
             Ok(())
         });
         copying.await.map_err(|error| internal(&error))?
+    }
+
+    /// What a name means on a node. An empty platform is any.
+    ///
+    /// # Errors
+    /// When that node does not answer.
+    pub async fn image_on(&self, node: NodeId, name: &ImageName, platform: String) -> Result<Option<PeerImage>, Failure> {
+        let members = self.peers.members().all_or_last().await;
+        let unknown = || Failure::new(FailureKind::Unavailable, format!("the address of node {node} is not known")).hint("try again");
+        let member = members.iter().find(|member| member.id == node).ok_or_else(unknown)?;
+        Ok(self.find(member, name, platform).await?.as_ref().and_then(peer_image))
+    }
+
+    fn is_own(&self, member: &Member) -> bool {
+        self.members.own().is_some_and(|own| own.node_id() == member.id)
     }
 
     /// None unless this node is a manager.
@@ -160,6 +176,9 @@ impl ImageCopies {
     }
 
     async fn ask_to_keep(&self, member: &Member, name: &ImageName) -> Result<(), Failure> {
+        if self.is_own(member) {
+            return self.keep(name).await;
+        }
         let asked = &v1::PinnedImage { image: name.canonical() };
         let keep = |channel: Channel| async move { ImagesClient::new(channel).keep_copy(asked.clone()).await };
         self.peers.call(member, COPY, keep).await.map(drop).map_err(|failure| failure.during(format!("node `{}`", member.hostname)))
@@ -167,6 +186,9 @@ impl ImageCopies {
 
     /// Whether a node has an image, or all images of an index of builds.
     async fn has(&self, member: &Member, name: &ImageName) -> Result<bool, Failure> {
+        if self.is_own(member) {
+            return Ok(self.transfers.store().has_all_of(name));
+        }
         let platforms: Vec<String> = self.transfers.store().index_platforms(name).iter().map(ToString::to_string).collect();
         for platform in if platforms.is_empty() { vec![String::new()] } else { platforms } {
             if self.find(member, name, platform).await?.is_none() {

@@ -3,7 +3,7 @@
 //! [`ClusterImages`] asks, [`BlobsService`] answers on 2377/tcp. Which nodes there are is a manager's answer, kept for a moment ([`rcon_membership::members`]).
 //! For each digest one node is in charge, the same by everybody's reckoning ([`claims`]): it says who brings the blob, and the others wait.
 //! A pull asks a bounded number of nodes ([`candidates`]), and the others only for an image that is found nowhere else.
-//! [`ImageCopies`] keeps the images that no registry has on more than one node.
+//! [`ImageCopies`] keeps the images of services on more than one node.
 
 mod candidates;
 mod claims;

@@ -129,9 +129,7 @@ pub async fn run(args: Args, builder: &Agent, connected: &Agent) -> Outcome {
     let (mut head, context) = args.prepare().map_err(Report::of_run)?;
     let inputs = args.inputs(context, &mut head).map_err(Report::of_run)?;
     let is_quiet = args.quiet || matches!(args.progress.as_deref(), Some("quiet" | "none"));
-    let bases = inputs.base_images(&head);
     let done = Box::pin(client::build(builder, head, inputs, is_quiet)).await?.done;
-    warnings(&tags::differing_bases(connected, builder, &bases, &done.platform).await);
     warnings(&tags::hidden_results(connected, &done).await);
     if let Some(path) = &args.iidfile {
         fs::write(path, &done.id).map_err(|error| local(format!("could not write the image's id to `{}`", path.display()), &error))?;

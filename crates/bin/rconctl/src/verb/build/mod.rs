@@ -12,7 +12,7 @@ mod private;
 mod prune;
 mod secret;
 mod ssh;
-pub mod tags;
+mod tags;
 mod upload;
 mod used;
 

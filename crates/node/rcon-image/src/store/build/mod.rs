@@ -4,6 +4,7 @@
 
 mod chain;
 mod records;
+mod results;
 mod steps;
 
 use std::{
@@ -38,6 +39,8 @@ use crate::{
 pub struct BuildContent {
     store: Arc<ImageStore>,
     pins: Pins,
+    /// The images that it holds.
+    held: Mutex<BTreeSet<ImageId>>,
     /// The pinned blobs of held images, by diff id.
     blobs: Mutex<BTreeMap<Digest, Digest>>,
     /// The cache keys that the build has hit or recorded.
@@ -54,6 +57,7 @@ impl BuildContent {
         Self {
             pins: store.pins(),
             store,
+            held: Mutex::default(),
             blobs: Mutex::default(),
             used_keys: Mutex::default(),
             unreferenced: Mutex::default(),
@@ -70,6 +74,7 @@ impl BuildContent {
         [image.manifest, image.id].iter().chain(&image.layers).for_each(|digest| store.pin(pins, *digest));
         let layers = store.plan_layers(&store.whole_manifest(pins, &image.manifest)?)?;
         self.blobs.locked().extend(layers.iter().map(|layer| (layer.diff_id, layer.blob)));
+        self.held.locked().insert(image.id);
         store.content.document(&image.id)
     }
 

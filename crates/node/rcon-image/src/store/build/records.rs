@@ -100,7 +100,7 @@ pub(super) struct RecordedLayer {
 /// All records, by cache key.
 #[derive(Debug)]
 pub(crate) struct StepRecords {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     records: Mutex<BTreeMap<Digest, Record>>,
     /// Held while a build decides whether its result becomes the record of a key.
     pub(super) locks: Turns<Mutex<()>>,

@@ -11,7 +11,7 @@ use rcon_proto::{
     Bytes,
     v1::{self, build_request::Part, build_update::Update},
 };
-use rcon_types::Failure;
+use rcon_types::{Failure, NodeId};
 use tokio::sync::mpsc;
 
 use super::{Context, interrupted, mirror::Mirror, unexpected, unless_stalled};
@@ -33,6 +33,8 @@ pub struct Session {
     pub incoming: Messages<v1::BuildRequest>,
     /// Requests to the client, which join the build's other updates.
     pub requests: mpsc::Sender<Update>,
+    /// The manager that has forwarded the call, if one has.
+    pub manager: Option<NodeId>,
 }
 
 impl Session {

@@ -38,36 +38,40 @@ enum Source<'a> {
 
 impl Executor<'_> {
     pub(super) async fn wait_for_inputs<'a>(&'a self, step: &'a Step) -> Result<Vec<Input<'a>>, Failure> {
-        let (contexts, mut inputs) = (&self.resources.contexts, Vec::new());
-        for graph::Input { origin, selection } in &step.inputs {
-            let source = match origin {
-                Origin::Context => Source::Context(contexts.get("").ok_or_else(|| not_provided("the context"))?),
-                Origin::NamedContext(name) => Source::Context(contexts.get(name).ok_or_else(|| not_provided(name))?),
-                Origin::Empty => Source::Layers(Chain::default()),
-                Origin::Image(image) => Source::Layers(self.image(image)?),
-                Origin::Stage(index) => Source::Layers(self.wait_for_stage(*index).await?.chain),
-                Origin::Http(_) | Origin::Git(_) => Source::Remote(origin),
-            };
-            inputs.push(Input { step, source, selection, files: None });
+        let mut inputs = Vec::new();
+        for input in &step.inputs {
+            inputs.push(self.wait_for_input(step, input).await?);
         }
         Ok(inputs)
     }
 
+    pub(super) async fn wait_for_input<'a>(&'a self, step: &'a Step, input: &'a graph::Input) -> Result<Input<'a>, Failure> {
+        let (contexts, graph::Input { origin, selection }) = (&self.resources.contexts, input);
+        let source = match origin {
+            Origin::Context => Source::Context(contexts.get("").ok_or_else(|| not_provided("the context"))?),
+            Origin::NamedContext(name) => Source::Context(contexts.get(name).ok_or_else(|| not_provided(name))?),
+            Origin::Empty => Source::Layers(Chain::default()),
+            Origin::Image(image) => Source::Layers(self.image(image)?),
+            Origin::Stage(index) => Source::Layers(self.wait_for_stage(*index).await?.chain),
+            Origin::Http(_) | Origin::Git(_) => Source::Remote(origin),
+        };
+        Ok(Input { step, source, selection, files: None })
+    }
+
     /// A digest that changes whenever the selected files do.
     pub(super) async fn digest(&self, input: &mut Input<'_>) -> Result<String, BuildFailure> {
-        let key = match &input.source {
+        let (digests, source) = match &input.source {
             Source::Remote(origin) => return Ok(rcon_spawn::boxed(self.resources.remotes.digest(origin)).await?),
-            Source::Layers(chain) => Some(SelectionDigests::key(chain, input.selection)),
-            Source::Context(_) => None,
+            Source::Layers(chain) => (&*self.resources.digests, chain.id().map(|id| id.to_string())),
+            Source::Context(context) => (&self.context_digests, Some(context.path().display().to_string())),
         };
-        if let Some(known) = key.and_then(|key| self.resources.digests.get(&key)) {
+        let key = SelectionDigests::key(source.as_deref(), input.selection);
+        if let Some(known) = digests.get(&key) {
             return Ok(known.to_string());
         }
         let files = self.take_files(input).await?;
         let (digest, files) = self.blocking(move |resources| Ok((files.digest(&resources.is_cancelled())?, files))).await?;
-        if let Some(key) = key {
-            self.resources.digests.insert(key, digest);
-        }
+        digests.insert(key, digest);
         input.files = Some(files);
         Ok(digest.to_string())
     }
@@ -127,8 +131,8 @@ impl Input<'_> {
 
 impl SelectionDigests {
     /// Hashed, as a selection may be long.
-    fn key(chain: &Chain, selection: &Selection) -> Digest {
-        Digest::of(serde_json::json!([chain.id().map(|id| id.to_string()), selection]).to_string().as_bytes())
+    fn key(source: Option<&str>, selection: &Selection) -> Digest {
+        Digest::of(serde_json::json!([source, selection]).to_string().as_bytes())
     }
 
     fn get(&self, key: &Digest) -> Option<Digest> {

@@ -5,6 +5,7 @@
 
 mod inputs;
 mod run_step;
+mod sources;
 mod step;
 
 use std::{
@@ -19,8 +20,8 @@ use rcon_build::{
     graph::{Base, CacheKey, Graph, ImageRef, StepId, StepResult},
     progress::Heading,
 };
-use rcon_image::{BuildContent, CachedStep, Chain};
-use rcon_proto::v1;
+use rcon_image::{BuildContent, CachedStep, Chain, Digest};
+use rcon_proto::v1::{self, build_update::Update};
 use rcon_types::{Failure, FailureKind};
 use tokio::sync::{OnceCell, Semaphore, SetOnce};
 use tokio_util::sync::CancellationToken;
@@ -57,6 +58,8 @@ struct Executor<'a> {
     stages: Vec<SetOnce<BuiltStage>>,
     /// Equal steps of several stages run once.
     steps: Mutex<HashMap<CacheKey, Arc<OnceCell<CachedStep>>>>,
+    /// Those of files in contexts hold only for this build.
+    context_digests: SelectionDigests,
     slots: Semaphore,
     /// The first one. Later ones follow from the cancellation.
     failure: OnceLock<BuildFailure>,
@@ -75,8 +78,15 @@ struct State {
     previous: Option<(CacheKey, u64)>,
 }
 
-/// Runs every stage, and returns the configuration of the image.
-pub async fn execute(graph: &Graph, images: &ImageChains, resources: &Arc<Resources>, client: &Client) -> Result<Vec<u8>, BuildFailure> {
+/// An image that is not stored yet.
+pub struct Built {
+    pub configuration: Vec<u8>,
+    /// For a deploy: the digest of all that it was built from.
+    pub sources: Option<Digest>,
+}
+
+/// Runs every stage. A deploy runs none if the image that it has last built from the same sources is still here.
+pub async fn execute(graph: &Graph, images: &ImageChains, resources: &Arc<Resources>, client: &Client) -> Result<Built, BuildFailure> {
     let executor = Executor {
         graph,
         images,
@@ -84,14 +94,24 @@ pub async fn execute(graph: &Graph, images: &ImageChains, resources: &Arc<Resour
         client,
         stages: graph.stages.iter().map(|_| SetOnce::new()).collect(),
         steps: Mutex::default(),
+        context_digests: SelectionDigests::default(),
         slots: Semaphore::new(CONCURRENT_STEPS),
         failure: OnceLock::new(),
     };
-    join_all((0..graph.stages.len()).map(|index| rcon_spawn::boxed(executor.finish_stage(index)))).await;
-    match executor.failure.into_inner() {
-        Some(failure) => Err(failure),
-        None => Ok(graph.configuration(|StepId { stage, step }| executor.stages.get(stage)?.get()?.results.get(step).cloned())?),
+    // The step that reads a faulty source reports it.
+    let sources = if resources.head.hold_image { rcon_spawn::boxed(executor.sources_digest()).await.ok() } else { None };
+    if let Some(key) = sources.filter(|_| !resources.head.no_cache)
+        && let Some(configuration) = executor.blocking(move |resources| Ok(resources.content.lookup_result(&key))).await?
+    {
+        client.send(Update::Output("The sources are unchanged; using the image that was built from them\n".into())).await;
+        return Ok(Built { configuration, sources });
     }
+    join_all((0..graph.stages.len()).map(|index| rcon_spawn::boxed(executor.finish_stage(index)))).await;
+    if let Some(failure) = executor.failure.into_inner() {
+        return Err(failure);
+    }
+    let configuration = graph.configuration(|StepId { stage, step }| executor.stages.get(stage)?.get()?.results.get(step).cloned())?;
+    Ok(Built { configuration, sources })
 }
 
 impl Executor<'_> {

@@ -1,15 +1,16 @@
-//! A manager's loop that follows the services, and fetches the images that no registry has.
+//! A manager's loop that follows the services, fetches the images that no registry has, and has those of running services copied.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     future::pending,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
 use rcon_image::{ImageName, RepositoryDigest};
 use rcon_membership::members::Member;
-use rcon_proto::v1;
+use rcon_proto::{replication::STANDBY_EVENT, v1};
 use rcon_rpc::{batches::collect, tonic::Response};
 use rcon_types::{Failure, NodeId};
 use tokio::{
@@ -31,13 +32,16 @@ const SETTLE: Duration = Duration::from_secs(1);
 /// The workers that one check asks for an image. Each further check asks the next ones.
 const SEARCHED_WORKERS: usize = 16;
 
+/// An image, and the nodes of which one must have it: see [`v1::WantedImageCopy`].
+type WantedCopy = (String, Vec<NodeId>);
+
 impl ImageCopies {
     /// Follows the services whenever this node is a manager, for ever. `events` are those of the manager in this process.
     pub async fn run(self, mut events: Option<Receiver<v1::HostEvent>>) {
-        let (mut schedule, mut assignments) = (Schedule::default(), self.ledger.watch());
+        let (mut schedule, mut copies, mut assignments) = (Schedule::default(), Schedule::default(), self.ledger.watch());
         loop {
             let managers = assignments.borrow_and_update().managers.clone();
-            let pause = Box::pin(self.check_due(&mut schedule)).await.unwrap_or_else(|failure| {
+            let pause = Box::pin(self.check_due(&mut schedule, &mut copies)).await.unwrap_or_else(|failure| {
                 debug!(%failure, "could not list the images of services");
                 RETRY
             });
@@ -50,12 +54,13 @@ impl ImageCopies {
             sleep(SETTLE).await;
             if events.as_mut().is_some_and(drain) || nodes_changed {
                 schedule.nodes_changed(Instant::now());
+                copies.nodes_changed(Instant::now());
             }
         }
     }
 
     /// Checks the images that are due, one at a time. Returns the time until the next one is.
-    async fn check_due(&self, schedule: &mut Schedule) -> Result<Duration, Failure> {
+    async fn check_due(&self, schedule: &mut Schedule<String>, copies: &mut Schedule<WantedCopy>) -> Result<Duration, Failure> {
         let managers = self.managers();
         let Some(view) = self.members.view() else {
             // Stored assignments may be there before the node has resumed its membership, or is unlocked.
@@ -67,7 +72,8 @@ impl ImageCopies {
         let list = view.link.ask("for the images of services", v1::ListServiceImagesRequest {}, |mut manager, request| async move {
             collect(manager.list_service_images(request)).await.map(Response::new)
         });
-        let due = schedule.due(list.await?.images, Instant::now());
+        let list = list.await?;
+        let due = schedule.due(list.images, Instant::now());
         if !due.is_empty() {
             self.members.refreshed().await;
             let Some(mut others) = self.others().await else { return Ok(RETRY) };
@@ -79,7 +85,39 @@ impl ImageCopies {
                 schedule.record(&image, outcome, Instant::now());
             }
         }
-        Ok(schedule.pause(Instant::now()))
+        Box::pin(self.make_copies(list.copies, copies, view.identity.node_id())).await;
+        Ok(schedule.pause(Instant::now()).min(copies.pause(Instant::now())))
+    }
+
+    /// Has those copies made that are due. Only the ready manager with the lowest id does so.
+    async fn make_copies(&self, wanted: Vec<v1::WantedImageCopy>, schedule: &mut Schedule<WantedCopy>, own: NodeId) {
+        let key = |copy: v1::WantedImageCopy| -> WantedCopy {
+            (copy.image, copy.node_ids.iter().filter_map(|id| NodeId::from_slice(id).ok()).collect())
+        };
+        let due = schedule.due(wanted.into_iter().map(key).collect(), Instant::now());
+        let members = if due.iter().any(|((_, nodes), _)| !nodes.is_empty()) {
+            self.members.refreshed().await;
+            self.members.all_or_last().await
+        } else {
+            Arc::default()
+        };
+        let ready: BTreeMap<NodeId, &Member> = members.iter().filter(|member| member.is_ready).map(|member| (member.id, member)).collect();
+        let is_in_charge = !self.managers().iter().any(|manager| *manager < own && ready.contains_key(manager));
+        for (copy, _) in due {
+            let nodes: Vec<Member> = copy.1.iter().filter_map(|id| ready.get(id).copied().cloned()).collect();
+            let outcome = match copy.0.parse::<ImageName>() {
+                Ok(_) if nodes.is_empty() => Outcome::Failed,
+                Ok(name) if is_in_charge => match Box::pin(self.copy_to_standby(&nodes, &name)).await {
+                    Ok(()) => Outcome::Copied,
+                    Err(failure) => {
+                        warn!(%failure, image = %name, "could not copy the image of a running service; retrying");
+                        Outcome::Failed
+                    }
+                },
+                _ => Outcome::Copied,
+            };
+            schedule.record(&copy, outcome, Instant::now());
+        }
     }
 
     async fn check(&self, image: &str, failures: u32, others: &mut Others) -> Result<Outcome, Failure> {
@@ -128,12 +166,12 @@ impl ImageCopies {
     }
 }
 
-/// Waits for an event of a service or a node, and returns whether it may be of a node.
+/// Waits for an event of a service, a node or a standby, and returns whether it may be of a node.
 async fn next_change(events: &mut Option<Receiver<v1::HostEvent>>) -> bool {
     let Some(events) = events else { return pending().await };
     loop {
         match events.recv().await {
-            Ok(event) if event.kind == "service" || event.kind == "node" => return event.kind == "node",
+            Ok(event) if ["service", "node", STANDBY_EVENT].contains(&event.kind.as_str()) => return event.kind == "node",
             Ok(_) => {}
             Err(RecvError::Lagged(_)) => return true,
             Err(RecvError::Closed) => return pending().await,

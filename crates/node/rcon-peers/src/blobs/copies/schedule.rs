@@ -30,23 +30,23 @@ struct Entry {
     failures: u32,
 }
 
-/// The images of the services, by `NAME:TAG@DIGEST`.
+/// The images of the services by `NAME:TAG@DIGEST`, or their copies.
 #[derive(Debug, Default)]
-pub struct Schedule(BTreeMap<String, Entry>);
+pub struct Schedule<K>(BTreeMap<K, Entry>);
 
-impl Schedule {
+impl<K: Ord + Clone> Schedule<K> {
     /// Takes the images that services have now. Returns those that are due with their failures in a row, the fewest first.
-    pub fn due(&mut self, images: Vec<String>, now: Instant) -> Vec<(String, u32)> {
-        let known = |image: &str| self.0.get(image).copied().unwrap_or(Entry { due: Some(now), failures: 0 });
+    pub fn due(&mut self, images: Vec<K>, now: Instant) -> Vec<(K, u32)> {
+        let known = |image: &K| self.0.get(image).copied().unwrap_or(Entry { due: Some(now), failures: 0 });
         self.0 = images.into_iter().map(|image| (known(&image), image)).map(|(entry, image)| (image, entry)).collect();
         let due = self.0.iter().filter(|(_, entry)| entry.due.is_some_and(|due| due <= now));
-        let mut due: Vec<(String, u32)> = due.map(|(image, entry)| (image.clone(), entry.failures)).collect();
+        let mut due: Vec<(K, u32)> = due.map(|(image, entry)| (image.clone(), entry.failures)).collect();
         due.sort_by_key(|(_, failures)| *failures);
         due
     }
 
     /// Records what a check found.
-    pub fn record(&mut self, image: &str, outcome: Outcome, now: Instant) {
+    pub fn record(&mut self, image: &K, outcome: Outcome, now: Instant) {
         let Some(entry) = self.0.get_mut(image) else { return };
         *entry = match outcome {
             Outcome::Copied => Entry { due: Some(now + RECHECK), failures: 0 },
@@ -73,7 +73,7 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    fn due(schedule: &mut Schedule, images: &[&str], now: Instant) -> Vec<String> {
+    fn due(schedule: &mut Schedule<String>, images: &[&str], now: Instant) -> Vec<String> {
         schedule.due(images.iter().map(ToString::to_string).collect(), now).into_iter().map(|(image, _)| image).collect()
     }
 
@@ -82,7 +82,7 @@ mod tests {
         let (mut schedule, now, images) = (Schedule::default(), Instant::now(), ["broken", "built", "pulled"]);
         assert_eq!(due(&mut schedule, &images, now), images);
         for (image, outcome) in images.into_iter().zip([Outcome::Failed, Outcome::Copied, Outcome::InRegistry]) {
-            schedule.record(image, outcome, now);
+            schedule.record(&image.to_owned(), outcome, now);
         }
         assert!(due(&mut schedule, &images, now).is_empty());
         assert_eq!(due(&mut schedule, &images, now + RECHECK * 9), ["built", "broken"]);
@@ -97,7 +97,7 @@ mod tests {
         let (mut schedule, now) = (Schedule::default(), Instant::now());
         due(&mut schedule, &["web"], now);
         let fail = |_| {
-            schedule.record("web", Outcome::Failed, now);
+            schedule.record(&"web".to_owned(), Outcome::Failed, now);
             schedule.pause(now)
         };
         let pauses: Vec<Duration> = (0..50).map(fail).collect();
