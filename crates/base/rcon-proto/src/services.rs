@@ -151,11 +151,11 @@ impl v1::Task {
 }
 
 impl v1::ServiceSpec {
-    /// Lets the managers choose the orders of updates and of rollbacks that the user has not named. They do that only for services with routes.
+    /// Lets the managers choose the orders of updates and of rollbacks that the user has not named.
     pub fn request_automatic_orders(&mut self, [names_update, names_rollback]: [bool; 2]) {
-        let is_routed = !self.routes.is_empty() && !self.mode().is_job();
+        let is_job = self.mode().is_job();
         for (config, is_named) in [(&mut self.update, names_update), (&mut self.rollback, names_rollback)] {
-            if is_routed && !is_named {
+            if !is_job && !is_named {
                 config.get_or_insert_default().automatic_order = true;
             }
         }
@@ -164,8 +164,7 @@ impl v1::ServiceSpec {
     /// Whether its tasks can write to a volume or a bind.
     #[must_use]
     pub fn has_data(&self) -> bool {
-        let mut mounts = self.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts);
-        mounts.any(|mount| !mount.read_only && !matches!(mount.source, Some(v1::mount::Source::Tmpfs(_))))
+        self.task.as_ref().is_some_and(v1::TaskSpec::has_data)
     }
 
     /// Whether it is a job without a schedule, such as a migration.
@@ -217,6 +216,28 @@ impl v1::TaskRestartPolicy {
 }
 
 impl v1::TaskSpec {
+    /// Whether it can write to a volume or a bind.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        let mut mounts = self.container.iter().flat_map(|container| &container.mounts);
+        mounts.any(|mount| !mount.read_only && !matches!(mount.source, Some(v1::mount::Source::Tmpfs(_))))
+    }
+
+    /// Whether an automatic order may run it beside another task of its slot: it has no data, host port, host network, fixed address
+    /// or device.
+    #[must_use]
+    pub fn can_overlap(&self, endpoint: Option<&v1::EndpointSpec>) -> bool {
+        let is_fixed =
+            |on: &v1::NetworkAttachment| on.network == "host" || !(on.ipv4.is_empty() && on.ipv6.is_empty() && on.mac.is_empty());
+        let has_device = |security: &v1::Security| {
+            !(security.devices.is_empty() && security.device_requests.is_empty() && security.device_cgroup_rules.is_empty())
+        };
+        !self.has_data()
+            && endpoint.into_iter().flat_map(|endpoint| &endpoint.ports).all(|port| port.mode() != v1::PublishMode::Host)
+            && !self.container.iter().any(|container| container.networks.iter().any(is_fixed) || container.security.iter().any(has_device))
+            && self.reservations.iter().all(|reserved| reserved.devices.is_empty() && reserved.generic.is_empty())
+    }
+
     /// The names of its named local volumes, before templates are expanded. Volumes with another driver or with driver options are left
     /// out: their data need not be on the node.
     pub fn local_volumes(&self) -> impl Iterator<Item = &str> {

@@ -28,7 +28,9 @@ pub(crate) fn count_tasks(state: &State, service: &v1::Service, waiting_reason: 
     view.total_completions = wanted;
     if context.job_is_running() {
         view.desired_tasks = wanted.saturating_sub(view.completed_tasks + view.exhausted_slots).min(context.concurrency());
-        view.converged = view.completed_tasks >= wanted;
+        // A job that has lost its schedule has yet to run with its own specification.
+        let has_next_run = context.spec.runs_once() && context.job().continued_replicas.is_some();
+        view.converged = view.completed_tasks >= wanted && !has_next_run;
     } else {
         view.converged = view.exhausted_slots == 0;
     }

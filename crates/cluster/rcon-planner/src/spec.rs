@@ -19,7 +19,8 @@ pub(crate) struct Rollout {
     pub parallelism: u64,
     pub delay_ms: u64,
     pub monitor_ms: u64,
-    pub start_first: bool,
+    /// `None` if the user has named none, so that it depends on the tasks.
+    pub order: Option<v1::UpdateOrder>,
     /// Whether a drained task stays while its replacement has no node. Only a user who has named start-first asks for that.
     pub keeps_drained_tasks: bool,
     pub failure_action: v1::FailureAction,
@@ -31,12 +32,16 @@ impl Rollout {
     pub fn of(service: &v1::Service) -> Self {
         let rolls_back = matches!(update_state(service), UpdateState::RollbackStarted | UpdateState::RollbackPaused);
         let config = service.spec.as_ref().and_then(|spec| if rolls_back { spec.rollback } else { spec.update }).unwrap_or_default();
+        let named = |config: v1::UpdateConfig| (!config.automatic_order).then(|| config.order());
+        // Tasks that must not overlap in an update must not in a rollback either.
+        let of_updates = service.spec.as_ref().and_then(|spec| named(spec.update?));
+        let order = named(config).or(of_updates.filter(|order| *order == v1::UpdateOrder::StopFirst));
         Self {
             parallelism: Some(config.parallelism.unwrap_or(1)).filter(|slots| *slots > 0).unwrap_or(u64::MAX),
             delay_ms: config.delay_ms,
             monitor_ms: config.monitor_ms.unwrap_or(DEFAULT_MONITOR_MS),
-            start_first: config.order() == v1::UpdateOrder::StartFirst,
-            keeps_drained_tasks: config.order() == v1::UpdateOrder::StartFirst && !config.automatic_order,
+            order,
+            keeps_drained_tasks: order == Some(v1::UpdateOrder::StartFirst),
             failure_action: config.failure_action(),
             max_failure_ppm: config.max_failure_ppm,
             deadline_ms: Some(config.deadline_ms.unwrap_or(DEFAULT_UPDATE_DEADLINE_MS)).filter(|deadline| *deadline > 0),

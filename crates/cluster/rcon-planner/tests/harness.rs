@@ -67,6 +67,19 @@ impl Cluster {
         self.log.change(ServiceChange::Rollback, self.service().previous_spec.clone().unwrap());
     }
 
+    pub fn rerun(&mut self) {
+        let service = self.service();
+        let update = v1::UpdateService {
+            service_id: service.id.clone(),
+            spec_version: service.spec_version,
+            change: ServiceChange::Update.into(),
+            spec: service.spec.clone(),
+            status: Some(rcon_planner::status_for_rerun(service, self.log.now_ms)),
+            ..Default::default()
+        };
+        self.log.apply(vec![v1::op::Op::UpdateService(update)]);
+    }
+
     pub fn rebalance(&mut self) {
         self.log.change(ServiceChange::Rebalance, self.service().spec.clone().unwrap());
     }

@@ -88,14 +88,69 @@ fn scheduled_runs_do_not_overlap_and_one_run_makes_up_for_all_missed() {
     assert_eq!(cluster.run(50), ["46 up 1 v1"]);
 }
 
-#[test]
-fn an_update_replaces_the_outdated_tasks_of_a_scheduled_run() {
-    let mut cluster = Cluster::new(1);
-    cluster.create(every_minute(job(1).image("v1")));
+/// Ten seconds into the first run.
+fn in_first_run(nodes: u16, spec: Spec) -> Cluster {
+    let mut cluster = Cluster::new(nodes);
+    cluster.create(every_minute(spec));
     cluster.run(70);
-    cluster.update(every_minute(job(1)));
-    assert_eq!(cluster.run(10), ["1 down 1 v1", "2 up 1 batch", "4 down 1 batch"]);
-    assert_eq!(counts(&cluster), (0, 1, 1, true));
+    cluster
+}
+
+#[test]
+fn a_scheduled_run_finishes_as_it_began_and_the_next_has_the_update() {
+    let old = job(1).image("v1").constraint("node.hostname==h1");
+    for (name, new, next) in [
+        ("image", every_minute(job(1)), vec!["41 up 1 batch"]),
+        ("placement", every_minute(job(1).constraint("node.hostname==h2")), vec!["41 up 1 batch"]),
+        ("more replicas", every_minute(job(2)), vec!["41 up 1 batch", "41 up 2 batch"]),
+        ("no replicas", every_minute(job(0)), vec![]),
+        ("schedule", job(1).with(|spec| spec.schedule = "@yearly".into()), vec![]),
+        ("no schedule", job(1), vec!["1 up 1 batch"]),
+    ] {
+        let mut cluster = in_first_run(2, old.clone());
+        cluster.update(new);
+        cluster.log.change_leader();
+        assert!(cluster.run(10).is_empty() && !cluster.view().converged, "{name}");
+        cluster.exit(1, 0);
+        assert_eq!(starts(cluster.run(50)), next, "{name}");
+        assert!(cluster.view().converged, "{name}");
+    }
+}
+
+#[test]
+fn a_scheduled_global_job_moves_to_its_new_nodes_with_its_next_run() {
+    let mut cluster = in_first_run(2, global_job().image("v1").constraint("node.hostname==h1"));
+    cluster.update(every_minute(global_job().constraint("node.hostname==h2")));
+    assert!(cluster.run(10).is_empty());
+    cluster.exit(0, 0);
+    assert_eq!(starts(cluster.run(50)), ["41 up h2 batch"]);
+}
+
+#[test]
+fn an_update_gives_the_failed_slots_of_a_scheduled_run_no_further_attempts() {
+    let mut cluster = in_first_run(1, job(2).image("v1").restart(|policy| policy.set_condition(v1::RestartCondition::None)));
+    cluster.exit(1, 1);
+    cluster.run(1);
+    cluster.update(every_minute(job(2)));
+    assert!(cluster.run(10).is_empty());
+    cluster.exit(2, 1);
+    assert!(cluster.run(30).is_empty());
+}
+
+#[test]
+fn a_forced_update_ends_a_scheduled_run_and_the_next_waits_for_its_tasks() {
+    for (image, expected) in [("v1", ["1 down 1 v1", "51 up 1 batch"]), ("stubborn", ["100 down 1 stubborn", "101 up 1 batch"])] {
+        let mut cluster = in_first_run(1, job(1).image(image));
+        cluster.update(every_minute(job(1)).forced());
+        assert_eq!(cluster.run(105)[..2], expected);
+    }
+}
+
+#[test]
+fn a_rerun_starts_a_failed_job_again() {
+    let mut cluster = Cluster::running(1, job(1).image("crash").restart(|policy| policy.set_condition(v1::RestartCondition::None)));
+    cluster.rerun();
+    assert_eq!(starts(cluster.run(30)), ["1 up 1 crash"]);
 }
 
 #[test]
@@ -150,4 +205,11 @@ fn a_new_version_of_a_secret_gives_a_job_no_further_attempts() {
         cluster.update(Spec(cluster.service().spec.clone().unwrap()).forced());
         assert!(!starts(cluster.run(30)).is_empty(), "{name}");
     }
+
+    let mut cluster = Cluster::new(1);
+    put_secret(&mut cluster);
+    cluster.create(every_minute(job(1).image("v1")).task(|task| task.secrets.push(used)));
+    assert_eq!(cluster.run(70), ["61 up 1 v1"]);
+    put_secret(&mut cluster);
+    assert!(cluster.run(30).is_empty(), "a scheduled run continues");
 }

@@ -284,3 +284,83 @@ fn an_automatic_order_keeps_no_task_on_a_drained_node() {
     cluster.set_availability(1, v1::Availability::Drain);
     assert!(cluster.run(30).concat().ends_with("down 1 v1"));
 }
+
+fn server(replicas: u64) -> Spec {
+    web(replicas).image("server").on_small_network().automatic_order().monitor(0)
+}
+
+/// Whether the first new task runs before an old one has ended.
+fn overlaps(cluster: &mut Cluster) -> bool {
+    let first = cluster.run(60).remove(0);
+    assert!(cluster.view().converged, "{first}");
+    first.contains("up")
+}
+
+#[test]
+fn an_automatic_order_starts_first_beside_a_task_that_listens_if_there_is_room() {
+    let route = v1::Route { host: "a.test".into(), path: "/".into(), port: 80, ..Default::default() };
+    for (name, nodes, spec, expected) in [
+        ("listens", 1, server(1), true),
+        ("several replicas", 2, server(3), true),
+        ("routed, without a report", 1, web(1).automatic_order().with(|spec| spec.routes.push(route)), true),
+        ("worker", 1, server(1).image("v1"), false),
+        ("loopback", 1, server(1).image("loopback"), false),
+        ("named", 1, server(1).update(|update| update.automatic_order = false), false),
+        ("host port", 2, server(1).host_port(80), false),
+        ("one per node", 1, server(1).one_per_node(), false),
+        ("one per node, and a free node", 2, server(1).one_per_node(), true),
+        ("memory taken", 1, server(1).memory(3), false),
+        ("network full", 2, server(12), false),
+    ] {
+        let mut cluster = Cluster::running(nodes, spec.clone());
+        cluster.update(spec.forced());
+        assert_eq!(overlaps(&mut cluster), expected, "{name}");
+    }
+}
+
+#[test]
+fn an_automatic_order_stops_first_if_either_task_has_data() {
+    for (old, new) in [(server(1).volume("local"), server(1)), (server(1), server(1).volume("local"))] {
+        let mut cluster = Cluster::running(1, old);
+        cluster.update(new);
+        assert!(!overlaps(&mut cluster));
+    }
+}
+
+#[test]
+fn a_rollback_stops_first_if_updates_are_named_so() {
+    let spec = server(1).update(|update| update.automatic_order = false);
+    let mut cluster = Cluster::running(1, spec.clone());
+    cluster.update(spec.forced());
+    cluster.run(10);
+    cluster.roll_back();
+    assert!(!overlaps(&mut cluster));
+}
+
+#[test]
+fn a_task_that_listens_outlasts_a_version_that_never_runs_and_its_correction_starts_first() {
+    let mut cluster = Cluster::running(1, server(1));
+    cluster.update(server(1).image("unhealthy"));
+    assert!(cluster.run(10).is_empty());
+    cluster.update(server(1).image("v2"));
+    assert_eq!(cluster.run(10), ["1 down 1 unhealthy", "2 up 1 v2", "3 down 1 server"]);
+}
+
+#[test]
+fn asking_for_an_automatic_order_replaces_no_task() {
+    let mut cluster = Cluster::running(1, web(1).image("server").on_small_network());
+    cluster.update(server(1));
+    assert!(cluster.run(10).is_empty());
+}
+
+#[test]
+fn a_rerun_resumes_a_paused_update() {
+    let mut cluster = Cluster::running(2, web(1).start_first().image("v1").constraint("node.hostname==h1"));
+    cluster.update(web(1).start_first().image("v2").constraint("node.labels.zone==east").update(|update| update.deadline_ms = Some(5_000)));
+    cluster.run(10);
+    assert_eq!(cluster.update_state(), UpdateState::Paused);
+    cluster.label(2, "zone", "east");
+    cluster.rerun();
+    cluster.run(20);
+    assert_eq!((cluster.update_state(), cluster.placement().as_str()), (UpdateState::Completed, "1:h2"));
+}

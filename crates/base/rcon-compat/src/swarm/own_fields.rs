@@ -26,7 +26,10 @@ pub(super) fn keep_own_fields(new: &mut v1::ServiceSpec, shown: v1::ServiceSpec,
         task,
         policy,
         required_volumes,
+        has_built_image,
+        job_deadline_ms,
     } = stored;
+    (new.has_built_image, new.job_deadline_ms) = (has_built_image, job_deadline_ms);
     // A volume that is no longer external gets the label of its stack.
     let unlabelled = new.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(|(_, volume)| volume.labels.is_empty());
     new.required_volumes.extend(unlabelled.map(|(_, volume)| volume.name.clone()).filter(|name| required_volumes.contains(name)));

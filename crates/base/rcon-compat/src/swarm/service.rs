@@ -77,10 +77,19 @@ impl ServiceSpec {
         if self.name.is_empty() {
             self.name.clone_from(&current.name);
         }
+        // An order that is shown already stays automatic only in a document that was read back, which has Docker's defaults.
+        let is_named =
+            |config: &UpdateConfig| !config.order.is_empty() && (config.failure_action.is_empty() || self.task_template.runtime.is_empty());
+        let named_orders = [&self.update_config, &self.rollback_config].map(|config| config.as_ref().is_some_and(is_named));
         update::keep_newer_fields(&mut self, Self::shown(current), minor);
         let mut converted = self.create(networks)?;
         let shown = Self::of_fields(current).convert().map(|shown| shown.spec).unwrap_or_default();
         keep_own_fields(&mut converted.spec, shown, current.clone());
+        for (config, is_named) in [&mut converted.spec.update, &mut converted.spec.rollback].into_iter().zip(named_orders) {
+            if let Some(config) = config {
+                config.automatic_order &= !is_named;
+            }
+        }
         Ok(converted)
     }
 

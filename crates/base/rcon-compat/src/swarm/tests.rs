@@ -146,6 +146,23 @@ fn a_monitor_time_of_0_survives_updates_that_do_not_name_another() {
 }
 
 #[test]
+fn an_automatic_order_survives_a_round_trip_and_ends_when_a_client_names_one() {
+    let is_automatic = |spec: &v1::ServiceSpec| spec.update.unwrap().automatic_order;
+    let mut file = json!({"TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}, "UpdateConfig": {"FailureAction": "rollback"}});
+    let stored = request(file.clone()).create(&[]).unwrap().spec;
+    let updated = |body: Value| request(body).update(&stored, &[], 50).unwrap().spec;
+    assert!(is_automatic(&stored) && is_automatic(&updated(file.clone())));
+    for insert_defaults in [false, true] {
+        let mut shown = inspect(&stored, insert_defaults);
+        assert!(shown["UpdateConfig"]["Order"] == "stop-first" && is_automatic(&updated(shown.clone())));
+        shown["UpdateConfig"]["Order"] = "start-first".into();
+        assert!(!is_automatic(&updated(shown)));
+    }
+    file["UpdateConfig"]["Order"] = "stop-first".into();
+    assert!(!is_automatic(&updated(file)));
+}
+
+#[test]
 fn a_jobs_limit_that_equals_its_completions_survives_an_update() {
     let mut job = v1::ServiceSpec { replicas: Some(3), max_concurrent: Some(3), update: None, rollback: None, ..own() };
     job.set_mode(v1::ServiceMode::ReplicatedJob);

@@ -47,6 +47,8 @@ pub(crate) struct Context<'a> {
     pub waiting_reason: Option<String>,
     /// Whether any node that could run it has a platform of its image.
     has_platform: OnceCell<bool>,
+    /// The earlier template with which a scheduled run has begun.
+    run_template: OnceCell<Option<TemplateId>>,
 }
 
 impl<'a> Context<'a> {
@@ -54,7 +56,18 @@ impl<'a> Context<'a> {
         let id = ServiceId::from_slice(&service.id).ok()?;
         let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
         let (spec, rollout) = (service.spec.as_ref()?, Rollout::of(service));
-        Some(Self { state, id, service, spec, template, rollout, clock, waiting_reason, has_platform: OnceCell::new() })
+        Some(Self {
+            state,
+            id,
+            service,
+            spec,
+            template,
+            rollout,
+            clock,
+            waiting_reason,
+            has_platform: OnceCell::new(),
+            run_template: OnceCell::new(),
+        })
     }
 
     /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
@@ -68,8 +81,9 @@ impl<'a> Context<'a> {
         slots
     }
 
+    /// A scheduled run keeps those that it began with.
     pub fn replicas(&self) -> u64 {
-        self.spec.replicas.unwrap_or(1)
+        self.job().continued_replicas.or(self.spec.replicas).unwrap_or(1)
     }
 
     /// How many slots may be busy at once: being replaced, or for a job, running.
@@ -118,6 +132,31 @@ impl<'a> Context<'a> {
     /// False between the runs of a scheduled job. The run of another job never ends: a node that joins later takes part in it.
     pub fn job_is_running(&self) -> bool {
         self.job().iteration > 0 && self.job().finished_ms == 0
+    }
+
+    /// Whether a task belongs to a scheduled run in progress, which no update ends or repeats.
+    pub fn is_in_scheduled_run(&self, task: &v1::Task) -> bool {
+        let job = self.job();
+        (job.continued_replicas.is_some() || (!self.spec.schedule.is_empty() && self.job_is_running()))
+            && super::task::origin(task).job_iteration >= job.iteration
+    }
+
+    /// Whether such a task may have started, so that it finishes with its own specification.
+    pub fn finishes_run(&self, task: &v1::Task) -> bool {
+        task.assigned_ms != 0 && task.desired_state() != v1::TaskState::Ready && self.is_in_scheduled_run(task)
+    }
+
+    /// Whether a global job's run has begun with a placement that excludes this node. It then waits for the next run.
+    pub fn is_outside_run(&self, node: &v1::Node) -> bool {
+        let earlier = || {
+            let mut tasks = self.state.tasks_of_service(self.id).map(|(_, task)| task);
+            let task = tasks.find(|task| task.template_id != self.template.id && self.finishes_run(task))?;
+            TemplateId::from_slice(&task.template_id).ok()
+        };
+        let excludes =
+            |old: &v1::Template| !constraint::satisfied(old.task.as_ref(), node) || !spec::supports_platform(old.task.as_ref(), node);
+        self.job().continued_replicas.is_some()
+            && self.run_template.get_or_init(earlier).and_then(|id| self.state.template(id)).is_some_and(excludes)
     }
 
     pub fn is_current(&self, task: &v1::Task) -> bool {

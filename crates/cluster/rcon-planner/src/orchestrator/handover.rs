@@ -3,10 +3,11 @@
 //! Stop-first: the new task is held at READY until it is prepared; the old one stops; the new one starts when the old has ended,
 //! however long that takes, or when its node is down.
 //! Start-first: the new task starts; the old one stops when the new is running. Tasks that cannot coexist always go stop-first.
+//! Without a named order, a task starts first only beside one that listens on TCP, and only if both can overlap.
 
 use rcon_proto::{
     services::{DEFAULT_REQUEST_DRAIN_MS, INTERNAL_REQUEST_DRAIN_MS},
-    v1::{self, TaskCause, TaskState},
+    v1::{self, TaskCause, TaskState, UpdateOrder},
 };
 
 use super::{
@@ -36,7 +37,7 @@ impl<'a> SlotPlanner<'a> {
         } else if self.is_overdue(new) {
             // An update keeps the task that works. A drain has to end.
             self.stop(if task::origin(new).cause() == TaskCause::Drain { old_id } else { new_id });
-        } else if self.starts_first(Some(new)) && !self.cannot_coexist(Some(new), old) {
+        } else if self.starts_before_end_of(Some(new), old) && !self.cannot_coexist(Some(new), old) {
             self.start_when_clear((new_id, new));
         } else if new_state == TaskState::Ready && new.desired_state() == TaskState::Ready {
             self.stop(old_id);
@@ -57,15 +58,15 @@ impl<'a> SlotPlanner<'a> {
         let is_other = |task: &v1::Task| task.is_active() && new.is_none_or(|new| new.id != task.id);
         self.tasks.iter().filter(|(_, task)| is_other(task)).all(|(id, other)| {
             let is_given_up = context.is_down(other) && !self.live.iter().any(|(live, _)| live == id);
-            !self.cannot_coexist(new, other) && (self.starts_first(new) || is_given_up)
+            !self.cannot_coexist(new, other) && (self.starts_before_end_of(new, other) || is_given_up)
         })
     }
 
     /// How long the tasks that a new one has to wait for may take to stop, as far as their specifications and ports tell.
     pub fn longest_stop_ms(&self) -> u64 {
         let context = self.context;
-        let awaited =
-            self.tasks.iter().filter(|(_, old)| old.is_active() && (!context.rollout.start_first || self.cannot_coexist(None, old)));
+        let is_awaited = |old: &v1::Task| !self.starts_before_end_of(None, old) || self.cannot_coexist(None, old);
+        let awaited = self.tasks.iter().filter(|(_, old)| old.is_active() && is_awaited(old));
         let stop_ms = |old: &v1::Task| {
             let template = context.state.template_of(old)?;
             let spec = template.task.as_ref()?;
@@ -81,19 +82,47 @@ impl<'a> SlotPlanner<'a> {
         awaited.filter_map(|(_, old)| stop_ms(old)).max().unwrap_or(0)
     }
 
-    /// A task that was created to stop first keeps that order, because its node enforces it.
-    fn starts_first(&self, new: Option<&v1::Task>) -> bool {
-        self.context.rollout.start_first && new.is_none_or(|new| !task::origin(new).stop_first)
+    /// Whether a task that is about to be created has to wait for the end of all others.
+    pub fn stops_first(&self) -> bool {
+        match self.context.rollout.order {
+            Some(order) => order == UpdateOrder::StopFirst,
+            None => !self.tasks.iter().any(|(_, old)| old.is_active() && self.starts_before_end_of(None, old)),
+        }
     }
 
-    /// Whether one of the tasks writes to a local volume of the other, or they may need the same port of one node.
+    /// Whether the order lets a task start while `old` runs. One that was created to stop first keeps that order, because its node
+    /// enforces it.
+    fn starts_before_end_of(&self, new: Option<&v1::Task>, old: &v1::Task) -> bool {
+        let context = self.context;
+        if new.is_some_and(|new| task::origin(new).stop_first) {
+            return false;
+        }
+        if let Some(order) = context.rollout.order {
+            return order == UpdateOrder::StartFirst;
+        }
+        let new_template = new.and_then(|new| context.state.template_of(new)).unwrap_or(context.template);
+        let Some(old_template) = context.state.template_of(old) else { return false };
+        let is_expected_to_listen = || old.running_ms != 0 && !old_template.awaited_ports().is_empty();
+        let listens = old.listening().map_or_else(is_expected_to_listen, |report| !report.ports.is_empty());
+        // Nothing reaches a task without an overlay, so its node does not look at its ports.
+        let can_overlap = |template: &v1::Template| {
+            !template.network_ids.is_empty() && template.task.as_ref().is_some_and(|task| task.can_overlap(template.endpoint.as_ref()))
+        };
+        listens && can_overlap(old_template) && can_overlap(new_template)
+    }
+
+    /// Whether one of the tasks writes to a local volume of the other, or they may need the same port or the last place of one node.
     fn cannot_coexist(&self, new: Option<&v1::Task>, old: &v1::Task) -> bool {
         let context = self.context;
         let new_template = new.and_then(|new| context.state.template_of(new)).unwrap_or(context.template);
         let Some(old_template) = context.state.template_of(old) else { return false };
         let may_share_node = new.and_then(v1::Task::node).map_or(!context.is_down(old), |node| Some(node) == old.node());
         let share_port = || host_ports(new_template).any(|new| host_ports(old_template).any(|old| ports_conflict(new, old)));
-        volumes::excludes(context.state, old, new_template) || (may_share_node && share_port())
+        // Only a user who has named start-first accepts a task beyond the limit.
+        let limit =
+            new_template.task.as_ref().and_then(|task| task.placement.as_ref()).map_or(0, |placement| placement.max_replicas_per_node);
+        let may_exceed_limit = context.rollout.order.is_none() && (1..=context.replicas()).contains(&limit);
+        volumes::excludes(context.state, old, new_template) || (may_share_node && (may_exceed_limit || share_port()))
     }
 
     /// Whether the new task found no free address, and the old one holds an address on each of its networks.

@@ -20,15 +20,17 @@ impl SlotPlanner<'_> {
         let iteration = context.job().iteration;
         let in_this_run = |task: &v1::Task| origin(task).job_iteration >= iteration;
         self.acknowledge_ended_tasks();
-        // An update leaves the run of a scheduled job in progress, so it must replace tasks: it is the only way to end one that hangs.
-        for (id, _) in self.live.clone().into_iter().filter(|(_, task)| !in_this_run(task) || !context.is_current(task)) {
+        let stays = |task: &v1::Task| in_this_run(task) && (context.is_current(task) || context.finishes_run(task));
+        for (id, _) in self.live.clone().into_iter().filter(|(_, task)| !stays(task)) {
             self.stop(id);
         }
         self.evict();
-        // A slot that failed before an update starts afresh, and needs a permit again.
+        // A slot that failed before an update starts afresh, and needs a permit again. In a scheduled run it does not.
         let counts = |task: &v1::Task| task.state() == TaskState::Complete || !restart::ended_before_update(context, task);
         let newest = self.newest().filter(|task| in_this_run(task) && counts(task));
-        let is_open = self.is_open() && (newest.is_some() || !self.has_completed_before_move());
+        let is_outside_run =
+            || matches!(self.slot, Slot::Node(id) if context.state.node(id).is_some_and(|node| context.is_outside_run(node)));
+        let is_open = self.is_open() && (newest.is_some() || !(self.has_completed_before_move() || is_outside_run()));
         let may_create = is_open && context.job_is_running();
         match (self.live.last().copied(), newest) {
             (Some(live), _) => {

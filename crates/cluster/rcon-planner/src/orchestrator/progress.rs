@@ -1,10 +1,11 @@
 //! Advances a service's status: pauses, rolls back or completes an update, and begins and ends the runs of a scheduled job.
 
 use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
+use rcon_state::migrate;
 
 use super::{Context, attempt::Attempt, census::Census, task};
 use crate::{
-    cron::Schedule, outdated::is_outdated, route_exposure::rollback_warning, scheduler::explain_unplaced, spec::update_state, volumes,
+    cron::Schedule, outdated::is_outdated, protection, scheduler::explain_unplaced, spec::update_state, status::next_run, volumes,
 };
 
 /// The operation that pauses or rolls back an update with too many failed slots.
@@ -20,33 +21,39 @@ pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
     // A rebalance has changed no specification that could be restored.
     let can_roll_back = !is_rollback && service.change() == ServiceChange::Update && service.previous_spec.is_some();
     if rollout.failure_action == FailureAction::Rollback && can_roll_back {
+        let (spec, notes) = protected_previous_spec(context).unzip();
         let update = v1::UpdateStatus {
             state: UpdateState::RollbackStarted.into(),
             started_ms: context.clock.now_ms,
             completed_ms: 0,
-            message: format!("update rolled back: {failure}{}", rollback_warning(service).unwrap_or_default()),
+            message: format!("update rolled back: {failure}{}", notes.unwrap_or_default()),
         };
         let (change, status) = (ServiceChange::AutomaticRollback.into(), Some(v1::ServiceStatus { update: Some(update), job: None }));
-        return Some(Op::UpdateService(v1::UpdateService {
-            service_id,
-            spec_version,
-            change,
-            spec: None,
-            status,
-            keep_previous_spec: false,
-        }));
+        return Some(Op::UpdateService(v1::UpdateService { service_id, spec_version, change, spec, status, keep_previous_spec: false }));
     }
     let status =
         next_update_status(context, if is_rollback { UpdateState::RollbackPaused } else { UpdateState::Paused }, "paused", &failure);
     Some(Op::SetServiceStatus(v1::SetServiceStatus { service_id, spec_version, status: Some(status) }))
 }
 
+/// The previous specification with the protection of the current one, and the notes on that. `None` if it lacks none.
+fn protected_previous_spec(context: &Context<'_>) -> Option<(v1::ServiceSpec, String)> {
+    let mut restored = context.service.previous_spec.clone().filter(|_| migrate::is_current(context.state))?;
+    let mut notes = protection::keep(&mut restored, context.spec);
+    notes.extend(protection::keep_networks(context.state, &mut restored, context.spec));
+    (!notes.is_empty()).then(|| (restored, format!("; {}", notes.join("; "))))
+}
+
 /// The service's next status, if it changes now, and when the next run of a scheduled job is due.
 pub(super) fn advance(context: &Context<'_>, census: &Census) -> (Option<v1::ServiceStatus>, Option<u64>) {
     let is_settled = census.counts.unsettled == 0;
     if let Ok(schedule) = context.spec.schedule.parse::<Schedule>() {
-        let (job, due_ms) = advance_schedule(context, &schedule, is_settled && !waits_for_volume(context, census));
+        let (job, due_ms) = advance_schedule(context, &schedule, census);
         return (job.map(|job| v1::ServiceStatus { update: None, job: Some(job) }), due_ms);
+    }
+    // A job that has lost its schedule runs once, after the run that was in progress.
+    if is_settled && context.job_is_running() && context.job().continued_replicas.is_some() {
+        return (Some(v1::ServiceStatus { update: None, job: Some(next_run(context.job(), context.clock.now_ms)) }), None);
     }
     // A rebalance looks for further moves only while it has a free permit.
     let is_complete = context.is_updating() && is_settled && (!context.is_rebalancing() || census.counts.busy == 0);
@@ -60,15 +67,16 @@ fn waits_for_volume(context: &Context<'_>, census: &Census) -> bool {
 }
 
 /// A run begins only after the last has ended. However many times were missed meanwhile, one run makes up for them.
-fn advance_schedule(context: &Context<'_>, schedule: &Schedule, is_settled: bool) -> (Option<v1::JobStatus>, Option<u64>) {
+fn advance_schedule(context: &Context<'_>, schedule: &Schedule, census: &Census) -> (Option<v1::JobStatus>, Option<u64>) {
     let (job, now_ms) = (context.job(), context.clock.now_ms);
+    let is_settled = census.counts.unsettled == 0;
     if context.job_is_running() {
-        return (is_settled.then_some(v1::JobStatus { finished_ms: now_ms, ..job }), None);
+        let has_ended = is_settled && !waits_for_volume(context, census);
+        return (has_ended.then_some(v1::JobStatus { finished_ms: now_ms, continued_replicas: None, ..job }), None);
     }
     match schedule.next_after(job.schedule_from_ms) {
-        Some(due_ms) if due_ms <= now_ms => {
-            (Some(v1::JobStatus { iteration: job.iteration + 1, started_ms: now_ms, finished_ms: 0, schedule_from_ms: now_ms }), None)
-        }
+        // The tasks of a run that was ended by force may still be stopping.
+        Some(due_ms) if due_ms <= now_ms => (is_settled.then(|| v1::JobStatus { schedule_from_ms: now_ms, ..next_run(job, now_ms) }), None),
         due_ms => (None, due_ms),
     }
 }

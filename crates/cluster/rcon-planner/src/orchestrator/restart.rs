@@ -22,7 +22,8 @@ pub(super) struct Restart {
 
 /// `None` if the slot is exhausted.
 pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
-    let spec = context.state.template_of(task).filter(|_| context.is_held()).map_or(&context.spec.task, |template| &template.task);
+    let has_own_policy = context.is_held() || context.is_in_scheduled_run(task);
+    let spec = context.state.template_of(task).filter(|_| has_own_policy).map_or(&context.spec.task, |template| &template.task);
     let policy = spec.as_ref().and_then(|task| task.restart).unwrap_or_default();
     let ended_ms = task::end(task).map_or(context.clock.now_ms, |end| end.time_ms);
     let mut origin = inherit(context, task);
@@ -68,6 +69,7 @@ fn starts_afresh(context: &Context<'_>, task: &v1::Task) -> bool {
     let condition = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
     let runs_for_ever = condition == RestartCondition::Any && !context.spec.mode().is_job();
     task.spec_version != context.service.spec_version
+        && !context.is_in_scheduled_run(task)
         && (runs_for_ever || (context.supersedes(task) && !is_job_with_rotated_secrets(context, task)))
 }
 

@@ -96,7 +96,7 @@ impl<'a> SlotPlanner<'a> {
 
     /// Creates a task, held at READY if it has to wait for its restart delay or for another task.
     pub fn create(&mut self, mut origin: v1::TaskOrigin) {
-        origin.stop_first = !self.context.rollout.start_first;
+        origin.stop_first = self.stops_first();
         origin.stop_wait_ms = self.longest_stop_ms();
         origin.listen_wait = self.listen_wait(origin.cause()).map(Box::new);
         let may_start = origin.start_after_ms <= self.context.clock.now_ms && self.is_clear_to_start(None);
@@ -196,6 +196,12 @@ impl<'a> SlotPlanner<'a> {
             return true;
         }
         if context.spec.mode().is_global() {
+            let still_belongs = |own: &v1::Template| {
+                constraint::satisfied(own.task.as_ref(), node) && volumes::has_recorded_volumes(context.state, own, node)
+            };
+            if context.finishes_run(task) && !context.is_draining(task) && template.is_some_and(still_belongs) {
+                return false;
+            }
             return !context.belongs_on(node) || (task.assigned_ms != 0 && context.is_for_other_nodes(node));
         }
         // A node that satisfies only the task's own constraints loses it to the rolling update instead.

@@ -8,6 +8,8 @@
 //! | `hangs` | is withdrawn as unhealthy after two seconds, and keeps running |
 //! | `crash` | exits with 1 after two seconds |
 //! | `batch` | exits with 0 after two seconds |
+//! | `server` | reports that it listens on port 80 |
+//! | `loopback` | the same, on its loopback address only |
 //! | `stubborn` | takes 100 seconds to stop |
 
 use std::collections::BTreeMap;
@@ -56,6 +58,11 @@ impl Container {
             }
             (TaskState::Unspecified, ..) => Some(status(TaskState::Ready)),
             (TaskState::Ready, ..) if self.task.desired_state() > TaskState::Ready => Some(status(TaskState::Starting)),
+            (TaskState::Starting, image @ ("server" | "loopback"), 1_000..) => {
+                let (ports, loopback) = if image == "server" { (vec![80], Vec::new()) } else { (Vec::new(), vec![80]) };
+                let listening = Some(Box::new(v1::ListeningPorts { ports, loopback, missing: Vec::new() }));
+                Some(v1::TaskStatus { listening, ..status(TaskState::Running) })
+            }
             (TaskState::Starting, image, 1_000..) if image != "unhealthy" => Some(status(TaskState::Running)),
             (TaskState::Running, "hangs", 2_000..) if !self.status.withdrawn => {
                 Some(v1::TaskStatus { withdrawn: true, ..status(TaskState::Running) })

@@ -88,6 +88,10 @@ impl Spec {
         self.update(|update| update.set_order(v1::UpdateOrder::StartFirst))
     }
 
+    pub fn automatic_order(self) -> Self {
+        self.with(|spec| spec.request_automatic_orders([false; 2]))
+    }
+
     pub fn parallelism(self, slots: u64) -> Self {
         self.update(|update| update.parallelism = Some(slots))
     }

@@ -26,6 +26,7 @@ pub const RIGHT_COPY: &str = "a slot gets the files that it last had, and never 
 pub const NEVER_PRUNED: &str = "no prune removes files that a service would use again";
 pub const ONE_WRITER: &str = "a slot never runs twice with a volume that it writes to";
 pub const STOP_FIRST: &str = "stop-first waits for the end of the old container, unless that is on another node which was down";
+pub const SCHEDULED_RUN: &str = "only a forced update ends a task of a scheduled run, and none repeats its work";
 pub const ADVICE: &str = "the commands in the message of a pending task work";
 pub const CONVERGENCE: &str = "without faults, every service converges";
 
@@ -61,14 +62,20 @@ impl Checker {
     pub fn check_state(&self, state: &State) -> Result<(), Violation> {
         for (id, service) in state.services() {
             let spec = service.spec.as_ref().unwrap();
-            let limit = if spec.update.unwrap().order() == v1::UpdateOrder::StartFirst { 2 } else { 1 };
+            let update = spec.update.unwrap();
+            let is_stateless_server = |task: &v1::Task| {
+                let has_ports = task.listening().is_some() || !spec.routes.is_empty();
+                task.running_ms != 0 && has_ports && !spec_of(state, task).has_data()
+            };
             let mut slots: BTreeMap<Slot, Vec<&v1::Task>> = BTreeMap::new();
             for (_, task) in state.tasks_of_service(id).filter(|(_, task)| is_live(task) && task.desired_state() > TaskState::Ready) {
                 slots.entry(Slot::of(task)).or_default().push(task);
             }
             for (slot, tasks) in slots {
                 let may_overlap = |one: &v1::Task, other: &v1::Task| !workloads::contend(spec_of(state, one), spec_of(state, other));
-                let is_allowed = tasks.len() == 1 || (tasks.len() <= limit && may_overlap(tasks[0], tasks[1]));
+                let starts_first =
+                    if update.automatic_order { is_stateless_server(tasks[0]) } else { update.order() == v1::UpdateOrder::StartFirst };
+                let is_allowed = tasks.len() == 1 || (tasks.len() == 2 && starts_first && may_overlap(tasks[0], tasks[1]));
                 require(is_allowed, ONE_TASK_A_SLOT, || format!("{}: {} in {slot:?}", spec.name, tasks.len()))?;
             }
         }
@@ -87,6 +94,7 @@ impl Checker {
         let state = &log.state;
         self.displacing.retain(|id| state.task(*id).is_some_and(|task| is_displacing(log, task)));
         for op in ops {
+            check_scheduled_run(before, op)?;
             match op {
                 Op::CreateTask(task) => self.check_creation(before, state, TaskId::from_slice(&task.id).unwrap())?,
                 Op::AssignTask(assign) => {
@@ -155,6 +163,35 @@ fn has_lost_node(state: &State, task: &v1::Task) -> bool {
             || (node.availability() == Availability::Pause && old.state() == TaskState::Failed)
             || (has_constraint && node.labels.get("zone").is_some_and(|zone| zone == "none"))
     })
+}
+
+/// A task may still have to leave its node, because of that node or of its volumes. A forced update has ended the run by now.
+fn check_scheduled_run(before: &State, op: &Op) -> Result<(), Violation> {
+    let is_in_run = |task: &v1::Task| {
+        let Some(service) = before.service(ServiceId::from_slice(&task.service_id).unwrap()) else { return false };
+        let is_current = |job: v1::JobStatus| job.finished_ms == 0 && job.iteration == task.origin.as_ref().unwrap().job_iteration;
+        !service.spec.as_ref().unwrap().schedule.is_empty() && service.status.as_ref().unwrap().job.is_some_and(is_current)
+    };
+    let is_violated = match op {
+        Op::SetDesiredState(set) if set.state() >= TaskState::Shutdown => {
+            before.task(TaskId::from_slice(&set.task_id).unwrap()).is_some_and(|task| {
+                let is_healthy = |node: &v1::Node| {
+                    node.state() == NodeState::Ready
+                        && node.availability() != Availability::Drain
+                        && node.labels.get("zone").is_none_or(|zone| zone != "none")
+                };
+                let can_stay = task.node().and_then(|id| before.node(id)).is_some_and(is_healthy)
+                    && spec_of(before, task).named_volumes().next().is_none();
+                task.is_active() && task.desired_state() == TaskState::Complete && is_in_run(task) && can_stay
+            })
+        }
+        Op::CreateTask(task) if task.origin.as_ref().unwrap().cause() == TaskCause::New && is_in_run(task) => {
+            let mut slot = before.tasks_of_slot(ServiceId::from_slice(&task.service_id).unwrap(), Slot::of(task));
+            slot.any(|(_, old)| old.running_ms != 0 && old.desired_state() != TaskState::Remove && is_in_run(old))
+        }
+        _ => false,
+    };
+    require(!is_violated, SCHEDULED_RUN, || format!("{op:?}"))
 }
 
 fn check_known_work(before: &State, state: &State, id: TaskId) -> Result<(), Violation> {

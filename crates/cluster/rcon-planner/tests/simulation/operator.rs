@@ -138,6 +138,14 @@ impl World {
             if old.mode().is_job() || !old.task.as_ref().unwrap().container.as_ref().unwrap().image.starts_with('v') {
                 new = new.image(if old.mode().is_job() { "batch" } else { "v1" });
             }
+            // Nothing else ends a scheduled run that hangs.
+            let may_hang = |task: &v1::Task| {
+                let template = self.log.state.template_of(task).unwrap();
+                task.is_active() && template.task.as_ref().unwrap().container.as_ref().unwrap().image != "batch"
+            };
+            if !old.schedule.is_empty() && self.log.state.tasks().any(|(_, task)| task.service_id == service.id && may_hang(task)) {
+                new = new.forced();
+            }
             let state = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
             if new.0 != old || matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
                 self.update_service(ServiceChange::Update, new);

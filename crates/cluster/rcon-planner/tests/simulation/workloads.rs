@@ -103,11 +103,11 @@ fn competing() -> Vec<(Spec, u64)> {
     vec![
         (web(6).on_small_network().spread("node.labels.zone").after("cache", DependencyCondition::Started), 11),
         (web(3).named("api").start_first().one_per_node().constraint("node.labels.zone!=none").with_secret(), 4),
-        (web(6).named("cache").memory(NODE_MEMORY / 2).stops_slowly(), 8),
+        (web(6).named("cache").memory(NODE_MEMORY / 2).stops_slowly().automatic_order(), 8),
         (web(2).named("proxy").start_first().host_port(8080), 4),
         (web(2).named("store").mount(PER_REPLICA, false).start_first(), 3),
         (web(1).named("site").routed(), 2),
-        (global().named("agent").host_port(81), 0),
+        (global().named("agent").host_port(81).automatic_order(), 0),
         (job(3).named("batch").with(|spec| spec.max_concurrent = Some(PARALLELISM)), 4),
         (global_job().named("sweep").with(|spec| spec.schedule = "* * * * *".into()), 0),
     ]
@@ -139,7 +139,7 @@ impl Spec {
         self.container(|container| container.mounts.push(v1::Mount { target: format!("/{}", container.mounts.len()), source, read_only }))
     }
 
-    /// With the order that a manager chooses for one routed replica.
+    /// With the order that a manager stores for a routed service.
     fn routed(self) -> Self {
         let route = v1::Route { host: "site.test".into(), path: "/".into(), port: 80, ..Default::default() };
         self.with(|spec| spec.routes.push(route)).start_first().update(|update| update.automatic_order = true)

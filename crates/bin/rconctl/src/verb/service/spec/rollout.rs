@@ -16,7 +16,7 @@ pub struct UpdateFlags {
     /// Delay between task updates
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_delay: Option<u64>,
-    /// Update order: stop-first or start-first (default: start-first for a new stateless service with one replica and a route, else stop-first)
+    /// Update order: stop-first or start-first (default: start-first for a stateless service that listens on TCP, else stop-first)
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
     pub(super) update_order: Option<v1::UpdateOrder>,
     /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
@@ -59,7 +59,7 @@ pub struct RollbackFlags {
     /// Delay between task rollbacks
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_delay: Option<u64>,
-    /// Rollback order: stop-first or start-first (default: start-first for a new stateless service with one replica and a route, else stop-first)
+    /// Rollback order: stop-first or start-first (default: start-first for a stateless service that listens on TCP, else stop-first)
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
     pub(super) rollback_order: Option<v1::UpdateOrder>,
     /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
