@@ -21,7 +21,6 @@ struct Input {
 
 fuzz_target!(|input: Input| {
     let checked = rcon_types::registry::check_image(&input.reference);
-    assert!(rcon_compat::image::kept::tag_of(&input.reference).is_none_or(|tag| input.reference.starts_with(tag) && !tag.contains('@')));
     if let Ok(reference) = input.reference.parse::<Reference>() {
         assert_eq!(checked, Ok(()));
         assert_eq!(reference.to_string().parse::<Reference>().expect("our own writing"), reference);

@@ -38,6 +38,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "rcon-manager",
         &[
             "rcon-types",
+            "rcon-oci",
             "rcon-backup",
             "rcon-spawn",
             "rcon-clock",
@@ -47,6 +48,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-acme",
             "rcon-alerts",
             "rcon-health",
+            "rcon-compat",
             "rcon-identity",
             "rcon-proto",
             "rcon-rules",

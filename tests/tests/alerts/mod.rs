@@ -1,6 +1,6 @@
 //! Alerts and the heartbeat URL, against receivers in the lab.
 
-mod receiver;
+pub mod receiver;
 mod standby;
 
 use std::time::{Duration, Instant};

@@ -13,7 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["ingress", "policy", "status"],
     &["spec"],
     &["constraint"],
-    &["cron", "pending_detail", "platform", "route_exposure", "timers"],
+    &["cron", "pending_detail", "platform", "protection", "timers"],
 ];
 
 #[test]

@@ -83,16 +83,14 @@ fn a_deploy_builds_before_it_writes_pins_the_results_and_changes_only_what_was_r
     let built = laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q --node h2 -t shop_base web 2>&1", DEADLINE).unwrap();
     assert!(built.contains("is another image on this manager") && built.contains("@sha256:"), "{built}");
 
-    // A build on that node says that its base is not the manager's, and names the one that is.
+    // A build on that node starts from the manager's image of a tag.
     let build_from = |base: &str| {
         write("web/Dockerfile", &format!("FROM {base}\nCOPY page /copy\n"));
         laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q --node h2 -t child web 2>&1", DEADLINE).unwrap()
     };
     write("web/Dockerfile", "FROM shop_base\nCOPY page /rebuilt\n");
     laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q -t shop_base web", DEADLINE).unwrap();
-    let warned = build_from("shop_base");
-    assert!(warned.contains("differs from this manager's"), "{warned}");
-    let pinned = build_from(warned.split('`').find(|part| part.contains("@sha256:")).unwrap());
+    let pinned = build_from("shop_base");
     assert!(!pinned.contains("warning"), "{pinned}");
     assert_eq!(cluster.rconctl("h2").line("run --rm --network none child cat /rebuilt").unwrap(), "two");
 }

@@ -55,10 +55,10 @@ fn a_stack_shows_its_urls_and_why_its_services_fail() {
         let deploy = format!("echo '{file}' | rconctl stack deploy --detach --resolve-image never -c - blog");
         cluster.lab.run("h1", &["sh", "-c", &deploy]).unwrap().success().unwrap();
     }
-    h1.line("stack rollback --detach blog").unwrap();
+    h1.line("stack rollback --detach --to 1 blog").unwrap();
     browser.open(&format!("{SITE}/#/stacks/blog"));
-    browser.wait("[aria-label=Deploys] td.strong", |actions| actions == ["Rollback", "Deploy", "Deploy"]);
-    browser.see("[aria-label=Deploys] tbody tr:first-child", "blog_idle");
+    browser.wait("[aria-label=Releases] td.strong", |actions| actions == ["Rollback to 1", "Deploy", "Deploy"]);
+    browser.see("[aria-label=Releases] tbody tr:first-child", "blog_idle");
     assert_eq!(browser.errors(), [""; 0]);
     dashboard.stop();
 }

@@ -40,6 +40,8 @@ pub fn of(path: &str) -> Option<Duration> {
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
         "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
         "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),
+        // They may look an image up and copy it. The write itself has a limit of its own.
+        "Services/Create" | "Services/Update" => Some(BULK),
         "NodePrune/Networks" => Some(CONTAINER),
         // Whoever asks may wait until the node has the blob itself.
         "Blobs/Get" => Some(BULK),

@@ -4,6 +4,7 @@
 //! randomness for an id hands the bytes in. Text is parsed at the edge (`FromStr`) and trusted afterwards.
 
 pub mod api_socket;
+pub mod architecture;
 mod backoff;
 pub mod boolean;
 pub mod cluster;

@@ -11,7 +11,8 @@ use rcon_rpc::{
     v1::{
         certificates_client::CertificatesClient, containers_client::ContainersClient, control_client::ControlClient,
         denials_client::DenialsClient, disk_usage_client::DiskUsageClient, doctor_client::DoctorClient,
-        monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient, volumes_client::VolumesClient,
+        monitoring_client::MonitoringClient, services_client::ServicesClient, stacks_client::StacksClient, system_client::SystemClient,
+        volumes_client::VolumesClient,
     },
 };
 use rcon_types::{Failure, FailureKind, MutexExt};
@@ -99,9 +100,9 @@ impl Daemon {
         ControlClient::new(self.channel()).watch_problems(request).await.map(Response::into_inner).map_err(status_to_failure)
     }
 
-    pub async fn stack_history(&self, stack: &str) -> Result<v1::StackHistory, Failure> {
-        let request = v1::GetStackHistoryRequest { stack: stack.to_owned() };
-        ServicesClient::new(self.channel()).get_stack_history(request).await.map(Response::into_inner).map_err(status_to_failure)
+    pub async fn stack_history(&self, stack: &str) -> Result<v1::StackHistoryResponse, Failure> {
+        let request = v1::StackHistoryRequest { stack: stack.to_owned() };
+        collect(StacksClient::new(self.channel()).history(request)).await.map_err(status_to_failure)
     }
 
     pub async fn endpoints(&self, network: String) -> Result<Vec<v1::Endpoint>, Failure> {

@@ -224,9 +224,14 @@ interface Volume {
   standby: { recoveryPointMs: number | null; healthy: boolean } | null;
 }
 
-interface Deploy {
+interface Release {
+  number: number;
   timeMs: number;
-  rollback: boolean;
+  action: string;
+  author: string;
+  commit: string;
+  verdict: State;
+  reason: string;
   changed: { names: string[]; total: number };
   removed: { names: string[]; total: number };
 }
@@ -278,7 +283,7 @@ interface Messages {
   links: Links;
   volumes: Volumes;
   disk: Disk;
-  deploys: Deploy[];
+  releases: Release[];
 }
 
 // Types of the page itself.

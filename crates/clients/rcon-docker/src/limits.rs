@@ -58,11 +58,9 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 pub fn max_clients() -> usize {
     rcon_rpc::limits::max_local() / 2
 }
-/// How long the update of a service takes to compare a tag that its client has looked up with the service's image.
-pub const TAG_LOOKUP: Duration = Duration::from_secs(45);
 /// How soon after a client's lookup of a tag the write of a service counts as its result.
 pub const LOOKUP_LIFETIME: Duration = Duration::from_secs(10);
 /// The most such lookups that are remembered.
 pub const REMEMBERED_LOOKUPS: usize = 256;
-/// As [`TAG_LOOKUP`], for a tag that the user may not want looked up.
+/// How long an update takes to compare a tag, which the user may not want looked up, with the service's image.
 pub const UNPIN_LOOKUP: Duration = Duration::from_secs(10);

@@ -131,7 +131,7 @@ mod tests {
         let mut service = v1::Service { spec: Some(spec), updated_ms: 1, ..Default::default() };
         let runs = |service: &v1::Service| Schedule::of(service).map(|schedule| (schedule.last_run_ms, schedule.next_run_ms));
         assert_eq!(runs(&service), Some((0, Some(HOUR_MS))));
-        let job = v1::JobStatus { iteration: 1, started_ms: HOUR_MS, finished_ms: 0, schedule_from_ms: HOUR_MS };
+        let job = v1::JobStatus { iteration: 1, started_ms: HOUR_MS, schedule_from_ms: HOUR_MS, ..Default::default() };
         service.status = Some(v1::ServiceStatus { job: Some(job), update: None });
         assert_eq!(runs(&service), Some((HOUR_MS, Some(2 * HOUR_MS))));
         assert_eq!(runs(&v1::Service::default()), None);

@@ -161,6 +161,12 @@ pub const PLANNER_SLEEP: Duration = Duration::from_secs(10);
 pub const MAX_TASK_HISTORY: u32 = 1_000;
 /// The most secrets and configs of a service.
 pub const SERVICE_SECRETS: usize = 256;
+/// The images of one request that are looked up or copied at a time.
+pub const IMAGE_LOOKUPS: usize = 32;
+/// How long all lookups of one request may take.
+pub const IMAGE_LOOKUPS_DEADLINE: Duration = Duration::from_secs(300);
+/// How long the nodes are asked whether a new image was loaded on one of them. After that, the managers copy it in the background.
+pub const LOADED_IMAGE_SEARCH: Duration = Duration::from_secs(3);
 /// The most services that one call waits for.
 pub const VALIDATED_OBJECTS: usize = 1_000;
 

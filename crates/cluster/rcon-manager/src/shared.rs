@@ -62,6 +62,8 @@ pub struct Shared {
     pub join_failures: Mutex<FailureLimiter>,
     /// Which hosts of routes have no DNS record.
     pub(crate) dns_records: Records,
+    /// What was last read from nodes for the list of problems.
+    pub(crate) problems: crate::problems::Cache,
 }
 
 impl Shared {
@@ -84,6 +86,7 @@ impl Shared {
             replicas: Default::default(),
             join_failures: Mutex::new(FailureLimiter::default()),
             dns_records: Records::default(),
+            problems: Default::default(),
         }
     }
 

@@ -83,7 +83,7 @@ pub fn check_additions(state: &State, service: Option<&v1::Service>, new: &v1::S
 pub fn check_update(state: &State, service: &v1::Service, new: &v1::ServiceSpec) -> Result<(), Failure> {
     let current = TemplateId::from_slice(&service.template_id).ok().and_then(|id| state.template(id));
     let (Ok(id), Some(current)) = (ServiceId::from_slice(&service.id), current) else { return Ok(()) };
-    let gets_ingress_network = service.mesh_routes.is_empty() && !new.routes.is_empty() && !has_gateway(state, current);
+    let gets_ingress_network = service.serves_no_route() && !new.routes.is_empty() && !has_gateway(state, current);
     let is_same = |old: &v1::Template| !gets_ingress_network && new.has_same_work(old.task.as_ref(), old.endpoint.as_ref());
     if is_same(current) {
         return Ok(());

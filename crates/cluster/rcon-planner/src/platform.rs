@@ -4,18 +4,10 @@ use std::collections::BTreeSet;
 
 use rcon_proto::v1;
 use rcon_state::State;
+use rcon_types::architecture::oci_name;
 
 /// The operating system of every node.
 pub(crate) const OS: &str = "linux";
-
-/// OCI's architectures, each with its other names.
-const ALIASES: [(&str, &[&str]); 5] = [
-    ("amd64", &["x86_64", "x86-64"]),
-    ("arm64", &["aarch64"]),
-    ("386", &["i386", "i486", "i586", "i686", "x86"]),
-    ("arm", &["armv5l", "armv5tel", "armv6l", "armv7l", "armv8l", "armhf", "armel"]),
-    ("loong64", &["loongarch64"]),
-];
 
 /// Whether two names, of either kind, mean the same architecture.
 pub(crate) fn same_architecture(one: &str, other: &str) -> bool {
@@ -43,8 +35,4 @@ pub fn architectures(state: &State) -> BTreeSet<&str> {
 
 pub(crate) fn architecture(node: &v1::Node) -> Option<&str> {
     Some(oci_name(&node.description.as_ref()?.architecture)).filter(|name| !name.is_empty())
-}
-
-fn oci_name(name: &str) -> &str {
-    ALIASES.iter().find(|(_, aliases)| aliases.iter().any(|alias| alias.eq_ignore_ascii_case(name))).map_or(name, |(oci, _)| oci)
 }

@@ -66,7 +66,7 @@ pub fn is_current(state: &State, service: &v1::Service, task: &v1::Task) -> bool
 /// Whether the proxy reaches the tasks of a template. The first route of a service without a gateway gives it the ingress network.
 fn has_networks_for_routes(state: &State, service: &v1::Service, template: &v1::Template) -> bool {
     let current = || state.template(TemplateId::from_slice(&service.template_id).ok()?);
-    service.mesh_routes.is_empty() || current().is_none_or(|current| current.network_ids == template.network_ids)
+    service.spec.iter().all(|spec| spec.routes.is_empty()) || current().is_none_or(|current| current.network_ids == template.network_ids)
 }
 
 pub(crate) fn update_state(service: &v1::Service) -> UpdateState {

@@ -38,7 +38,7 @@ pub fn status_for_rerun(service: &v1::Service, now_ms: u64) -> v1::ServiceStatus
 /// Whether the tasks' template changes, or an earlier update has left tasks to replace. A first route may bring the ingress network.
 fn may_replace_tasks(before: &v1::Service, spec: &v1::ServiceSpec) -> bool {
     let was_finished = matches!(update_state(before), UpdateState::Unspecified | UpdateState::Completed | UpdateState::RollbackCompleted);
-    let gets_first_route = before.mesh_routes.is_empty() && !spec.routes.is_empty();
+    let gets_first_route = before.serves_no_route() && !spec.routes.is_empty();
     !was_finished || gets_first_route || before.spec.as_ref().is_none_or(|old| old.task != spec.task || old.endpoint != spec.endpoint)
 }
 

@@ -138,6 +138,10 @@ impl State {
                 Err(Halt::Refused(refusal)) => return Ok(Outcome::rejected(refusal.at(i32::try_from(position).unwrap_or(i32::MAX)))),
             }
         }
+        if let Err(Halt::Stop(error)) = transition.settle_handovers(self) {
+            return Err(error);
+        }
+        transition.collect_released_secrets();
         transition.finish();
         *self = transition.state;
         Ok(Outcome { result: Ok(v1::Applied { index, written }), dirty: transition.dirty, repeated: false })

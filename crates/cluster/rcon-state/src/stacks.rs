@@ -87,7 +87,11 @@ impl State {
     }
 
     pub(crate) fn steps_to<'a>(&'a self, stack: &str, saved: &'a [v1::SavedService]) -> Vec<RollbackStep<'a>> {
-        let mut members: BTreeMap<&str, &v1::Service> = self.members(stack).map(|(_, service)| (service_name(service), service)).collect();
+        let mut members: BTreeMap<&str, &v1::Service> = self
+            .members(stack)
+            .filter(|(_, service)| !service.is_draining())
+            .map(|(_, service)| (service_name(service), service))
+            .collect();
         let mut steps = Vec::new();
         for (spec, login) in saved.iter().filter_map(|service| Some((service.spec.as_ref()?, service.login.as_ref()))) {
             let current = members.remove(spec.name.as_str());

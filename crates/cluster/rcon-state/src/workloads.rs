@@ -215,9 +215,9 @@ impl Workloads {
 
 impl WorkloadIndex {
     fn service(&mut self, id: ServiceId, service: &v1::Service, present: bool) {
-        if present {
+        if present && !service.is_draining() {
             self.names.insert(service_name(service).to_owned(), id);
-        } else {
+        } else if !service.is_draining() {
             self.names.remove(service_name(service));
         }
         if let Some(stack) = stack_of(service) {

@@ -212,6 +212,7 @@ impl Agent {
             let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
             tasks.push(until(&stop, runner.run()));
             tasks.push(wiring.spawn_standby(&operations, &stop));
+            tasks.push(until(&stop, wiring.sampler(&operations).announce_conditions()));
             let routes = wiring.local_routes(&operations);
             Ok(Self {
                 ingress: wiring.networking.ingress.clone(),
@@ -335,6 +336,7 @@ impl Wiring {
         let parts = BuildParts {
             engine: engine.clone(),
             images: images.clone(),
+            copies: self.copies.clone(),
             transfers: options.transfers.clone(),
             networking: networking.clone(),
             events: events.clone(),

@@ -67,15 +67,6 @@ pub fn architecture(platform: &str) -> Option<String> {
 /// The name of the `binfmt_misc` handler without which a host cannot run programs of an architecture; none if it needs none.
 #[must_use]
 pub fn emulator(host: &str, architecture: &str) -> Option<String> {
-    let name = match (host, architecture) {
-        _ if host == architecture => return None,
-        ("amd64", "386") | ("arm64", "arm") => return None,
-        (_, "amd64") => "x86_64",
-        (_, "386") => "i386",
-        (_, "arm64") => "aarch64",
-        (_, "loong64") => "loongarch64",
-        (_, "mips64le") => "mips64el",
-        (_, other) => other,
-    };
-    Some(format!("qemu-{name}"))
+    let is_native = host == architecture || matches!((host, architecture), ("amd64", "386") | ("arm64", "arm"));
+    (!is_native).then(|| format!("qemu-{}", rcon_types::architecture::kernel_name(architecture)))
 }

@@ -76,6 +76,18 @@ impl Supervisor {
         failures
     }
 
+    /// A failure for each process that hangs now.
+    #[must_use]
+    pub fn hangs(&self) -> Vec<Failure> {
+        self.all().into_iter().filter_map(|helper| helper.watchdog.warning()).collect()
+    }
+
+    /// A failure for each process that was killed within the last minute, because it hung.
+    #[must_use]
+    pub fn recent_kills(&self) -> Vec<Failure> {
+        self.all().into_iter().filter_map(|helper| helper.watchdog.recent_kill()).collect()
+    }
+
     fn all(&self) -> [&Helper; 6] {
         [&self.tunnel, &self.dns, &self.relay, &self.ingress, &self.peer_relay, &self.peer_paths]
     }

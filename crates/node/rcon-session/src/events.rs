@@ -10,7 +10,7 @@ use std::{
 };
 
 use rcon_engine::{ContainerRecord, Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
-use rcon_proto::{Message, v1};
+use rcon_proto::{Message, replication::STANDBY_EVENT, v1};
 use rcon_types::MutexExt;
 use tokio::sync::{
     broadcast::{self, error::RecvError},
@@ -131,6 +131,7 @@ pub async fn follow_cluster(events: Option<broadcast::Receiver<v1::HostEvent>>, 
     let Some(mut events) = events else { return };
     loop {
         match events.recv().await {
+            Ok(event) if event.kind == STANDBY_EVENT => {}
             Ok(event) => log.tell(&event.kind, event.action, event.id, event.attributes),
             Err(RecvError::Lagged(missed)) => warn!(missed, "cluster events were dropped, and `rconctl events` does not show them"),
             Err(RecvError::Closed) => return,

@@ -7,6 +7,7 @@ pub mod logs;
 pub mod mounts;
 pub mod ports;
 mod pretty;
+pub mod progress;
 mod rows;
 mod spec;
 #[cfg(test)]

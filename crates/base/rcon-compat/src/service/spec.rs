@@ -2,7 +2,7 @@
 //!
 //! Docker omits empty values from its JSON, yet its templates can read them; here they are present, so that both uses work.
 //! `Schedule`, `RescheduleAfter`, `StopDrain`, `DrainRequests`, `Deadline`, `Routes`, `NetworkPolicy`, `DeviceRequests`,
-//! `RestrictApiSocket` and a port's `HostIP` are additions.
+//! `JobDeadline`, `RestrictApiSocket` and a port's `HostIP` are additions.
 
 use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_RESTART_DELAY_MS, DEFAULT_UPDATE_DEADLINE_MS},
@@ -35,6 +35,9 @@ pub fn service_spec(spec: &v1::ServiceSpec) -> Value {
         "EndpointSpec": {"Mode": words::endpoint_mode(endpoint.mode()), "Ports": ports(&endpoint.ports)},
         "RescheduleAfter": nanos(spec.reschedule_after_ms.unwrap_or(DEFAULT_RESCHEDULE_AFTER_MS)),
     });
+    if let Some(deadline_ms) = spec.job_deadline_ms {
+        object["JobDeadline"] = json!(nanos(deadline_ms));
+    }
     for dependency in &spec.depends_on {
         let condition = dependency.condition().as_str_name().replace("DEPENDENCY_CONDITION", "service").to_lowercase();
         object["DependsOn"][&dependency.service] = json!({"Condition": condition, "Required": !dependency.optional});

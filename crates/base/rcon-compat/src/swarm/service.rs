@@ -10,7 +10,7 @@ use rcon_types::{Failure, FailureKind, id::NetworkKind, lookup::is_half_of_stack
 use super::{
     choose, container, omit_empty,
     own_fields::keep_own_fields,
-    spec::{EndpointSpec, Mode, Placement, Platform, Reservations, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig},
+    spec::{EndpointSpec, Mode, Placement, Reservations, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig},
     update,
 };
 use crate::invalid;
@@ -32,27 +32,6 @@ impl ServiceSpec {
     #[must_use]
     pub fn image(&self) -> Option<&str> {
         self.task_template.container_spec.as_ref().map(|container| container.image.as_str())
-    }
-
-    /// Replaces the image. The platforms came with the one that was sent, so they return to those of `current`.
-    pub fn replace_image(&mut self, image: &str, current: &v1::ServiceSpec) {
-        if let Some(container) = &mut self.task_template.container_spec {
-            image.clone_into(&mut container.image);
-        }
-        if let Some(placement) = &mut self.task_template.placement {
-            placement.platforms = Self::shown(current).task_template.placement.map(|old| old.platforms).unwrap_or_default();
-        }
-    }
-
-    /// Limits it to the platforms of its image, each `OS/ARCHITECTURE[/VARIANT]`. If none is known, it keeps those that it has.
-    pub fn set_platforms(&mut self, platforms: &[String]) {
-        let parse = |text: &String| {
-            let mut parts = text.split('/').map(str::to_owned);
-            Some(Platform { os: parts.next()?, architecture: parts.next()? })
-        };
-        if !platforms.is_empty() {
-            self.task_template.placement.get_or_insert_default().platforms = platforms.iter().filter_map(parse).collect();
-        }
     }
 
     /// The specification of a new service. `networks` are the cluster's.
@@ -82,7 +61,9 @@ impl ServiceSpec {
             |config: &UpdateConfig| !config.order.is_empty() && (config.failure_action.is_empty() || self.task_template.runtime.is_empty());
         let named_orders = [&self.update_config, &self.rollback_config].map(|config| config.as_ref().is_some_and(is_named));
         update::keep_newer_fields(&mut self, Self::shown(current), minor);
+        let kept = crate::policy::keep_unmentioned(&mut self.labels, current);
         let mut converted = self.create(networks)?;
+        converted.warnings.extend(kept);
         let shown = Self::of_fields(current).convert().map(|shown| shown.spec).unwrap_or_default();
         keep_own_fields(&mut converted.spec, shown, current.clone());
         for (config, is_named) in [&mut converted.spec.update, &mut converted.spec.rollback].into_iter().zip(named_orders) {

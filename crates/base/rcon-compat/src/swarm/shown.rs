@@ -25,6 +25,14 @@ impl ServiceSpec {
         // The name may have been generated.
         let sent = go_json::from_slice(spec.docker_spec.as_bytes()).map(|sent| Self { name: spec.name.clone(), ..sent });
         let mut shown = sent.unwrap_or_else(|_| Self::of_fields(spec));
+        // Managers may have pinned the image.
+        if let Some(stored) = spec.task.as_ref().and_then(|task| task.container.as_ref())
+            && let Some(sent) = shown.task_template.container_spec.as_mut().filter(|sent| sent.image != stored.image)
+        {
+            sent.image.clone_from(&stored.image);
+            let platforms = Self::of_fields(spec).task_template.placement.map(|placement| placement.platforms);
+            shown.task_template.placement.get_or_insert_default().platforms = platforms.unwrap_or_default();
+        }
         // Managers may have chosen the orders.
         for (config, stored) in
             [shown.update_config.as_mut().zip(spec.update), shown.rollback_config.as_mut().zip(spec.rollback)].into_iter().flatten()

@@ -96,14 +96,14 @@ fn writing_back_what_was_read_changes_nothing_and_keeps_rcons_own_fields() {
 }
 
 #[test]
-fn a_replaced_image_brings_its_platforms_if_they_are_known() {
-    for (found, expected) in [(vec!["linux/arm64/v8".to_owned()], "linux/arm64"), (Vec::new(), "linux/arm/v7")] {
-        let mut sent = request(inspect(&own(), false));
-        sent.replace_image("web:2", &own());
-        sent.set_platforms(&found);
-        let task = sent.update(&own(), &networks(), 50).unwrap().spec.task.unwrap();
-        assert_eq!(task.placement.unwrap().platforms, [expected]);
-    }
+fn an_image_that_the_managers_have_pinned_is_shown_with_its_platforms() {
+    let mut stored = request(inspect(&own(), false)).update(&own(), &networks(), 50).unwrap().spec;
+    let task = stored.task.as_mut().unwrap();
+    task.container.as_mut().unwrap().image = "web:2@sha256:a".to_owned();
+    task.placement.as_mut().unwrap().platforms = vec!["linux/arm64".to_owned()];
+    let shown = inspect(&stored, false);
+    assert_eq!(shown["TaskTemplate"]["ContainerSpec"]["Image"], "web:2@sha256:a");
+    assert_eq!(shown["TaskTemplate"]["Placement"]["Platforms"][0]["Architecture"], "arm64");
 }
 
 #[test]
@@ -119,8 +119,10 @@ fn allow_lists_are_labels_that_a_client_keeps_changes_or_removes() {
     body["Labels"]["rcon.allow-from"] = "api".into();
     assert_eq!(update(&body).policy, Some(v1::NetworkPolicy { allow_from: list(&["api"]), ..policy.clone() }));
     body["Labels"].as_object_mut().unwrap().remove("rcon.allow-from");
+    let kept = request(body.clone()).update(&stored, &networks(), 50).unwrap();
+    assert_eq!((&kept.spec.policy, kept.warnings.len()), (&stored.policy, 1));
+    body["Labels"]["rcon.unprotect"] = "web".into();
     assert_eq!(update(&body).policy, Some(v1::NetworkPolicy { allow_from: None, ..policy }));
-    assert_eq!(crate::policy::dropped_lists(&stored, &update(&body)).len(), 1);
 }
 
 #[test]
@@ -235,5 +237,7 @@ fn routes_are_shown_and_accepted_as_a_label() {
     shown["Labels"] = json!({"rcon.routes": "a.org"});
     assert_eq!(updated(&shown).unwrap_err().message, "label rcon.routes: `a.org` lacks the port of the tasks");
     shown["Labels"] = json!({});
+    assert_eq!(updated(&shown).unwrap().routes, routes);
+    shown["Labels"] = json!({"rcon.routes": ""});
     assert_eq!(updated(&shown).unwrap().routes, []);
 }

@@ -24,7 +24,9 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
     spec.max_concurrent = extensions.get("max_concurrent").count();
     spec.schedule = extensions.get("schedule").string();
     spec.reschedule_after_ms = extensions.get("reschedule_after").milliseconds();
-    spec.job_deadline_ms = extensions.get("job_deadline").milliseconds();
+    if spec.runs_once() {
+        spec.job_deadline_ms = extensions.get("update_deadline").milliseconds();
+    }
     add_routes(deploy, spec);
     if mode.is_job() {
         deploy.get("update_config").ignore("an update runs a job again as a whole");

@@ -132,7 +132,7 @@ const DEPLOY: Kind = Object(&[
             ("allow_from allow_to", AllowList),
             ("policy_mode", Choice(&["enforce", "audit"])),
             ("routes", List(&Short(short::route, &ROUTE))),
-            ("stop_drain reschedule_after update_deadline rollback_deadline job_deadline", DURATION),
+            ("stop_drain reschedule_after update_deadline rollback_deadline", DURATION),
         ]),
     ),
 ]);

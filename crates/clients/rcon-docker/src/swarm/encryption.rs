@@ -2,7 +2,7 @@
 //! creation or update of one of the stack's services counts as a deploy, except a scaling.
 
 use rcon_proto::{services::STACK_LABEL, v1};
-use rcon_rpc::{batches::collect, v1::doctor_client::DoctorClient};
+use rcon_rpc::v1::{doctor_client::DoctorClient, stacks_client::StacksClient};
 
 use super::errors::refused;
 use crate::{Api, http::ApiResult};
@@ -26,8 +26,17 @@ pub async fn encrypt_stack(api: &Api, service: &v1::ServiceSpec, networks: &[v1:
 
 /// Whether the managers would accept the service, and it is no mere scaling. Only they can compare tasks, which they normalise.
 async fn is_deploy(api: &Api, service: &v1::ServiceSpec) -> ApiResult<bool> {
-    let request = v1::ValidateServicesRequest { specs: vec![service.clone()], ..Default::default() };
-    let validated = collect(api.cluster.services_client()?.validate(request)).await?.services.pop().unwrap_or_default();
-    let current = validated.current.and_then(|view| view.service?.spec);
-    Ok(validated.spec.is_some_and(|next| current.is_none_or(|current| next.task != current.task || next.replicas == current.replicas)))
+    let options = Some(v1::ReleaseOptions { stack: service.stack().unwrap_or_default().to_owned(), dry_run: true, ..Default::default() });
+    let services = vec![v1::DesiredService { spec: Some(service.clone()), ..Default::default() }];
+    let request = tokio_stream::once(v1::DeployRequest { options, services, is_complete: true, ..Default::default() });
+    let mut updates = StacksClient::new(api.cluster.dedicated_channel()).deploy(request).await?.into_inner();
+    while let Some(update) = updates.message().await? {
+        let Some(planned) = update.objects.into_iter().find(|planned| planned.name == service.name) else { continue };
+        return Ok(match (planned.failure, planned.current_spec.zip(planned.spec)) {
+            // The update itself may name the protection that it ends.
+            (Some(failure), _) => failure.kind() == v1::FailureKind::FailedPrecondition,
+            (None, specs) => specs.is_none_or(|(current, next)| next.task != current.task || next.replicas == current.replicas),
+        });
+    }
+    Ok(false)
 }

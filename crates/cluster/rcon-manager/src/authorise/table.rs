@@ -105,6 +105,8 @@ pub const REMOVE_NETWORK: Rule = rule("Control", "RemoveNetwork", ADMINISTRATORS
 pub const ENCRYPT_NETWORK: Rule = rule("Control", "EncryptNetwork", ADMINISTRATORS);
 /// Reads nodes, services, tasks or networks with the objects that they refer to.
 pub const READ_CLUSTER: Rule = rule("Control", "ReadCluster", ADMINISTRATORS);
+/// Lists the problems of the cluster, again whenever they change.
+pub const WATCH_PROBLEMS: Rule = rule("Control", "WatchProblems", ADMINISTRATORS);
 /// Creates a service.
 pub const CREATE_SERVICE: Rule = rule("Services", "Create", ADMINISTRATORS);
 /// Replaces a service's specification.
@@ -248,6 +250,7 @@ pub const TABLE: &[Rule] = &[
     REMOVE_NETWORK,
     ENCRYPT_NETWORK,
     READ_CLUSTER,
+    WATCH_PROBLEMS,
     CREATE_SERVICE,
     UPDATE_SERVICE,
     ROLL_BACK_SERVICE,

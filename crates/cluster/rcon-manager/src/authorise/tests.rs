@@ -32,6 +32,7 @@ const EXPECTED: &str = "
     Control.RemoveNetwork           x x - - - - - - - -
     Control.EncryptNetwork          x x - - - - - - - -
     Control.ReadCluster             x x - - - - - - - -
+    Control.WatchProblems           x x - - - - - - - -
     Services.Create                 x x - - - - - - - -
     Services.Update                 x x - - - - - - - -
     Services.Rollback               x x - - - - - - - -

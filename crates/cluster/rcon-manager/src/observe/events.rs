@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::v1;
+use rcon_proto::{replication::STANDBY_EVENT, v1};
 use rcon_state::{ObjectKey, State};
 
 /// What an event says of an object.
@@ -26,6 +26,9 @@ pub(super) fn of(before: &State, after: &State, key: ObjectKey) -> Option<v1::Ho
             let kind = states.iter().find_map(|state| state.secret(id))?.kind();
             (kind.noun(), id.to_string(), states.map(|state| state.secret(id).map(secret)))
         }
+        ObjectKey::Volumes if !standbys(before).eq(standbys(after)) => {
+            return Some(v1::HostEvent { kind: STANDBY_EVENT.to_owned(), ..Default::default() });
+        }
         _ => return None,
     };
     let mut attributes = BTreeMap::new();
@@ -44,6 +47,10 @@ pub(super) fn of(before: &State, after: &State, key: ObjectKey) -> Option<v1::Ho
     attributes.extend(constant.into_iter().map(|(name, value)| (name.to_owned(), value)));
     attributes.retain(|_, value| !value.is_empty());
     Some(v1::HostEvent { time_ns: 0, kind: kind.to_owned(), action: action.to_owned(), id, attributes })
+}
+
+fn standbys(state: &State) -> impl Iterator<Item = (u64, Option<rcon_types::NodeId>)> {
+    state.replications().map(|record| (record.id, record.standby()))
 }
 
 fn service(service: &v1::Service) -> Option<Summary> {

@@ -33,6 +33,8 @@ pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     counts(&mut spec, mode)?;
     spec.update = update_config("--update", spec.update.take(), mode)?;
     spec.rollback = update_config("--rollback", spec.rollback.take(), mode)?;
+    spec.job_deadline_ms = spec.job_deadline_ms.filter(|_| spec.runs_once());
+    duration("--update-deadline", spec.job_deadline_ms.unwrap_or(0))?;
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
@@ -45,7 +47,7 @@ pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     restrict_api_socket(state, &mut spec)?;
     routes::normalise(state, &mut spec).map_err(|failure| failure.field("--route"))?;
     policy::normalise(&mut spec)?;
-    order::normalise(state, &mut spec);
+    order::normalise(&mut spec);
     drain::normalise(state, &mut spec);
     required_volumes(&mut spec);
     rcon_planner::volumes::standby::validate(&spec)?;

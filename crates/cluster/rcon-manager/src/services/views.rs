@@ -18,7 +18,8 @@ pub(crate) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> 
     let filter = ServiceFilter::parse(&request.filters)?;
     let state = shared.replica.read().await?;
     let views = off_runtime(move || {
-        let mut services: Vec<&v1::Service> = state.services().map(|(_, service)| service).collect();
+        let mut services: Vec<&v1::Service> =
+            state.services().map(|(_, service)| service).filter(|service| !service.is_draining()).collect();
         services.sort_by_key(|service| service.spec.as_ref().map(|spec| &spec.name));
         services.into_iter().map(|service| view(&state, service)).collect::<Vec<_>>()
     });
@@ -47,7 +48,7 @@ pub(crate) fn is_suspect(task: &v1::Task) -> bool {
 }
 
 /// The names of the overlays in some specifications, by id.
-pub(super) fn network_names<'a>(state: &State, specs: impl IntoIterator<Item = &'a v1::ServiceSpec>) -> BTreeMap<String, String> {
+pub(crate) fn network_names<'a>(state: &State, specs: impl IntoIterator<Item = &'a v1::ServiceSpec>) -> BTreeMap<String, String> {
     let containers = specs.into_iter().filter_map(|spec| spec.task.as_ref()?.container.as_ref());
     let named = |attachment: &v1::NetworkAttachment| {
         let network = state.network(attachment.network.parse::<NetworkId>().ok()?)?;

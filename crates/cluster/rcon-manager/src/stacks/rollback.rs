@@ -1,6 +1,6 @@
 //! Plans the return of a stack to an earlier release, on request or after a failed deploy. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::v1::{self, ObjectAction, ObjectKind, ReleaseKind, RestartCondition, ServiceChange, TaskState};
 use rcon_state::{RollbackStep, State, last_served};
@@ -55,6 +55,8 @@ pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (O
     let failed = stack.releases.first().filter(|current| current.kind() == ReleaseKind::Deploy && !current.has_served);
     let Some((failed, target)) = failed.zip(last_served(stack)) else { return (None, Vec::new()) };
     let (mut plan, mut notes) = (begin(stack, target, ReleaseKind::AutomaticRollback, None, now_ms), Vec::new());
+    let specs = target.services.iter().filter_map(|saved| saved.spec.as_ref());
+    let owners: BTreeMap<_, _> = specs.flat_map(|spec| spec.routes.iter().map(move |route| (route.key(), spec.name.as_str()))).collect();
     let kept: BTreeSet<&str> = failed.kept_on_failure.iter().map(String::as_str).collect();
     let orphans: BTreeSet<&str> = failed.orphans.iter().map(String::as_str).collect();
     for mut step in state.release_steps(&stack.name, target).into_iter().filter(|step| !orphans.contains(step.name)) {
@@ -64,7 +66,10 @@ pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (O
             continue;
         }
         if let Some((restored, current)) = step.target.as_mut().zip(step.current.and_then(|current| current.spec.as_ref())) {
-            notes.extend(rcon_planner::protection::keep(restored, current));
+            // A route that the failed release has moved returns to the service that had it.
+            let mut own = current.clone();
+            own.routes.retain(|route| owners.get(&route.key()).is_none_or(|owner| *owner == name));
+            notes.extend(rcon_planner::protection::keep(restored, &own));
             notes.extend(rcon_planner::protection::keep_networks(state, restored, current));
         }
         if let Err(failure) = add(&mut plan, state, step) {

@@ -60,8 +60,9 @@ impl Transition {
         let change = self.take_change(commit)?;
         self.check_jobs(name, &change)?;
         self.apply_release(name, &change, &mut Subject::default())?;
-        if self.state.stack(name).is_some() {
-            self.edit_stack(name).ticket = ticket.max(commit.ticket);
+        if commit.ticket != 0 && self.state.stack(name).is_some() {
+            let stack = self.edit_stack(name);
+            (stack.ticket, stack.ticket_release) = (commit.ticket, stack.releases.first().map_or(0, |current| current.number));
         }
         Ok(())
     }
@@ -109,7 +110,15 @@ impl Transition {
         self.begin_handovers(&before, change)?;
         for id in &change.rejudged_services {
             let verdict = self.verdict(VerdictState::Progressing);
-            self.write_verdict(convert::id("rejudged_services", id)?, Some(verdict));
+            let id: ServiceId = convert::id("rejudged_services", id)?;
+            self.write_verdict(id, Some(verdict));
+            // The user has now asked for the specification that an automatic rollback has restored.
+            if let Some(old) = self.state.service(id).filter(|old| old.change() == ServiceChange::AutomaticRollback).cloned()
+                && let Some(v1::ServiceStatus { update: Some(update), job }) = old.status.clone()
+                && update.state() == v1::UpdateState::RollbackCompleted
+            {
+                self.write_status(id, old, Some(v1::ServiceStatus { update: None, job }));
+            }
         }
         for login in &change.logins {
             let id: ServiceId = convert::id("login.service_id", &login.service_id)?;

@@ -28,7 +28,7 @@ impl Transition {
         let name = service_name(service);
         let namesake = self.state.service_by_name(name).and_then(|other| self.state.service(other));
         if let Some(retiring) = namesake.filter(|other| other.is_retiring).map(|other| other.id.clone()) {
-            self.remove_service(&retiring)?;
+            self.rename_retiring(&retiring)?;
         }
         if let Some(other) = self.state.service_by_name(name).or(self.state.service(id).map(|_| id)) {
             let refusal = Refusal::already_exists(format!("service `{name}` already exists ({})", other.short()));
@@ -53,6 +53,11 @@ impl Transition {
         let old = self.find_service(id)?;
         if old.spec_version != update.spec_version {
             return Err(Refusal::modified("service", service_name(&old)).into());
+        }
+        if old.is_retiring {
+            let refusal =
+                Refusal::invalid(format!("service `{}` was removed, and only serves until its successor does", service_name(&old)));
+            return Err(refusal.hint("change the successor, or bring it back with `rconctl stack rollback`").into());
         }
         let mut new = self.successor(id, &old);
         match update.change() {

@@ -106,6 +106,10 @@ impl Transition {
             text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
         }
         status.listening.iter_mut().for_each(|ports| ports.truncate());
+        // The verdict of a change compares the ports of its tasks with those of their predecessors.
+        if status.state().is_finished() && status.listening.is_none() && self.state.follows(Rule::Releases) {
+            status.listening = old.listening().cloned().map(Box::new);
+        }
         status.host_ports.truncate(MAX_SERVICE_PORTS);
         status.host_ports.retain(|port| port.protocol.len() <= "sctp".len() && port.address.len() <= size_of::<u128>());
         let mut task = v1::Task { status: Some(status), ..old.clone() };

@@ -16,8 +16,7 @@ use rcon_rpc::{
     status_to_failure,
     tonic::Response,
     v1::{
-        control_client::ControlClient, diagnosis_client::DiagnosisClient, stacks_client::StacksClient,
-        throughput_client::ThroughputClient,
+        control_client::ControlClient, diagnosis_client::DiagnosisClient, stacks_client::StacksClient, throughput_client::ThroughputClient,
     },
 };
 use rcon_types::{Failure, FailureKind, list::abridged};

@@ -130,7 +130,12 @@ impl Transfers {
         if inner.store.resolve(&name.canonical()).is_ok() {
             return Ok(());
         }
-        let found = inner.find_for(&pins, name, None, Reach::All).await.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
+        let mut found = Box::pin(inner.find_for(&pins, name, None, Reach::All)).await;
+        if found.is_none() {
+            // Of a registry's index, only the image for this host will do, and the first answer may have been another.
+            found = Box::pin(inner.find_for(&pins, name, Some(&Platform::host()), Reach::All)).await;
+        }
+        let found = found.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
         let manifest = inner.bring(&pins, &found, &Progress::default()).await?;
         let names = Names { alias: found.alias(), digests: found.digests, is_for_tasks: true, ..Names::default() };
         let store = inner.store.clone();

@@ -32,7 +32,7 @@ pub struct Helper {
     inherited_handover: OnceCell<()>,
     handover: std::sync::Mutex<Option<FailedHandover>>,
     problem: watch::Sender<Option<Failure>>,
-    watchdog: Watchdog,
+    pub(super) watchdog: Watchdog,
 }
 
 #[derive(Clone)]

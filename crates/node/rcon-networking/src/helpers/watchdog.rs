@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::UnixStream,
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tracing::warn;
 
@@ -17,17 +17,25 @@ use tracing::warn;
 pub const INTERVAL: Duration = rcon_helper::control::DEADLINE;
 /// A process is killed after this many intervals in which it has not run. They are counted, so a suspend of any length is at most one.
 const STALLED_INTERVALS: u32 = 3;
+/// How long a kill is reported. Together with the hang, that outlasts the default delay of alerts.
+const KILL_REPORTED: Duration = Duration::from_secs(60);
 
 /// The outcome of the probes of one helper.
 #[derive(Default)]
 pub struct Watchdog {
     warning: Mutex<Option<Failure>>,
+    kill: Mutex<Option<(Instant, Failure)>>,
 }
 
 impl Watchdog {
     /// Set while a probe is overdue.
     pub fn warning(&self) -> Option<Failure> {
         self.warning.locked().clone()
+    }
+
+    /// Set for a while after a process was killed.
+    pub fn recent_kill(&self) -> Option<Failure> {
+        self.kill.locked().clone().filter(|(time, _)| time.elapsed() < KILL_REPORTED).map(|(_, failure)| failure)
     }
 
     /// Waits until the process `pid` closes `stream`, or has been killed.
@@ -45,6 +53,8 @@ impl Watchdog {
                 // The connection is still open, so the pid has not been reused.
                 let outcome = Pid::from_raw(pid).map(|pid| kill_process(pid, Signal::KILL));
                 warn!(role, pid, ?outcome, "killing a helper process that neither responds nor runs");
+                let failure = Failure::new(FailureKind::Unavailable, format!("`rcond {role}` (process {pid}) hung, and was replaced"));
+                *self.kill.locked() = Some((Instant::now(), failure.hint("see `journalctl -u rcond` on that node")));
             }
         }
         *self.warning.locked() = None;
@@ -83,7 +93,9 @@ mod tests {
             has_warned |= watchdog.warning().is_some();
         }
         assert_eq!(watchdog.warning(), None);
-        (has_warned, child.wait().await.unwrap().signal())
+        let signal = child.wait().await.unwrap().signal();
+        assert_eq!(watchdog.recent_kill().is_some(), signal.is_some());
+        (has_warned, signal)
     }
 
     #[tokio::test]

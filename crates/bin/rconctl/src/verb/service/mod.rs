@@ -4,7 +4,6 @@ pub mod client;
 mod create;
 mod exec;
 pub mod image;
-pub mod image_volumes;
 pub mod inspect;
 pub mod logs;
 pub mod ls;

@@ -26,13 +26,6 @@ pub fn has_routes(view: &v1::ServiceView) -> bool {
     view.service.iter().flat_map(|service| &service.spec).any(|spec| !spec.routes.is_empty())
 }
 
-/// The ports for which tasks get traffic without listening on them.
-pub fn closed_ports(tasks: &[v1::TaskView]) -> Vec<u32> {
-    let up = tasks.iter().filter(|view| view.node_state() != v1::NodeState::Down).flat_map(|view| &view.task);
-    let reports = up.filter(|task| task.is_serving()).flat_map(|task| &task.status).flat_map(|status| &status.listening);
-    reports.flat_map(|ports| ports.missing.iter().copied()).collect()
-}
-
 async fn tasks_of(agent: &Agent, services: Vec<String>) -> Result<Vec<v1::TaskView>, Report> {
     if services.len() <= NAMED_SERVICES {
         match client::tasks(agent, v1::ListTasksRequest { services, ..Default::default() }).await {

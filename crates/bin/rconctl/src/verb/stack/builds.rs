@@ -24,7 +24,6 @@ use crate::{
             client::{self, Built},
             context::Context,
             inputs::Inputs,
-            tags::differing_bases,
         },
         service::image::with_default_tag,
     },
@@ -141,11 +140,6 @@ impl Builds {
         Self(bases_first(prepared, diagnostics))
     }
 
-    /// Whether one of the builds makes the image of that name.
-    fn makes(&self, image: &str) -> bool {
-        self.0.iter().any(|job| job.makes(image))
-    }
-
     /// The built image of that name, pinned to its digest. It is also that of a service without `build`.
     pub fn result(&self, image: &str) -> Option<v1::ImageSource> {
         let job = self.0.iter().find(|job| job.makes(image))?;
@@ -205,7 +199,6 @@ impl Builds {
         self.pin_bases(&inputs, &mut head);
         let suffix = if target.architecture.is_empty() { String::new() } else { format!(" for {}", target.architecture) };
         line(format_args!("Building image {}{suffix}", job.image))?;
-        let bases = inputs.base_images(&head).into_iter().filter(|image| !self.makes(image)).collect();
         let what = format!("could not build image `{}`{suffix}; the stack was not changed", job.image);
         let done = Box::pin(client::build(&builder, head, inputs, is_quiet)).await;
         let built = done.map_err(|report| {
@@ -219,7 +212,6 @@ impl Builds {
             let failure = Failure::new(FailureKind::FailedPrecondition, format!("its base image is for {platform}"));
             return Err(failure.during(what).hint(limit_to(platform)).into());
         }
-        warnings(&differing_bases(agent, &builder, &bases, platform).await);
         Ok(built)
     }
 

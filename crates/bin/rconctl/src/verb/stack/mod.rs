@@ -14,7 +14,6 @@ mod rm;
 mod rollback;
 mod services;
 mod source;
-pub mod wait;
 
 use clap::Subcommand;
 use rcon_compose::STACK_LABEL;

@@ -170,6 +170,9 @@ pub fn step(object: &v1::PlannedObject) -> String {
         ObjectAction::Update if object.kind() == ObjectKind::Service && object.service_id.is_empty() => {
             format!("Updating service {name}, which {}", printable(&object.detail))
         }
+        ObjectAction::Update if object.detail.starts_with("uses ") => {
+            format!("Updating service {name}, which {}", printable(&object.detail))
+        }
         ObjectAction::Update if object.kind() == ObjectKind::Service => {
             format!("Updating service {name} (id: {})", id_text::<ServiceKind>(&object.service_id))
         }

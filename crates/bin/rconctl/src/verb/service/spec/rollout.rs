@@ -22,7 +22,7 @@ pub struct UpdateFlags {
     /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_monitor: Option<u64>,
-    /// Time within which a new task must be running; 0 for no deadline (default 10m)
+    /// Time within which a new task must be running, or a job must end; 0 for no deadline (default 10m, for a job 1h)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_deadline: Option<u64>,
     /// Ratio of failed tasks to tolerate during an update, 0 to 1
@@ -41,10 +41,13 @@ impl UpdateFlags {
             delay_ms: self.update_delay,
             order: self.update_order,
             monitor_ms: self.update_monitor,
-            deadline_ms: self.update_deadline,
+            deadline_ms: self.update_deadline.filter(|_| !spec.runs_once()),
             max_failure_ppm: self.update_max_failure_ratio,
             failure_action: self.update_failure_action,
         };
+        if spec.runs_once() {
+            spec.job_deadline_ms = self.update_deadline.or(spec.job_deadline_ms);
+        }
         changes.apply("--update-*", spec.mode(), &mut spec.update)
     }
 }
