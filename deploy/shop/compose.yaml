@@ -1,10 +1,5 @@
 # A shop that takes orders: nginx -> app -> Redis (a queue) -> worker -> PostgreSQL. docs/stacks.md deploys it.
 
-x-rolling: &rolling
-  replicas: 2
-  # A new task must be healthy before an old one stops, and the old one finishes its requests.
-  update_config: {order: start-first, failure_action: rollback, monitor: 2s}
-
 x-probes: &probes
   interval: 10s
   start_period: 2m
@@ -26,9 +21,8 @@ services:
     healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1/health"}
     depends_on: {app: {condition: service_healthy}}
     deploy:
-      <<: *rolling
+      replicas: 2
       x-rcon:
-        stop_drain: 5s
         # Served on HTTPS once the cluster has an --acme-email, and the name points to its nodes.
         routes: ["${SHOP_HOST:-shop.example.org}:80"]
         # It answers everybody, but opens no connection outside the stack's networks (docs/network-policy.md).
@@ -41,8 +35,8 @@ services:
     healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1:8000/cgi-bin/shop/health"}
     depends_on: {redis: {condition: service_healthy}}
     deploy:
-      <<: *rolling
-      x-rcon: {stop_drain: 5s, allow_from: ["web:8000"], allow_to: none}
+      replicas: 2
+      x-rcon: {allow_from: ["web:8000"], allow_to: none}
 
   worker:
     <<: *database-client

@@ -3,7 +3,6 @@
 import ctypes
 import json
 import os
-import re
 import shlex
 import subprocess
 import tempfile
@@ -36,11 +35,6 @@ def eventually(what: str, condition: Callable[[], T]) -> T:
         time.sleep(0.3)
 
 
-def readable(output: str) -> str:
-    """Terminal output without escape sequences, and with each redrawn line once."""
-    return "\n".join(dict.fromkeys(re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", output).splitlines()))
-
-
 class Lab:
     def __init__(self, programs: Path, name: str | None, cleanup: ExitStack) -> None:
         """Opens the lab `name`, or makes one that `cleanup` removes."""
@@ -64,18 +58,17 @@ class Lab:
         command = ["timeout", str(COMMAND_DEADLINE_S), *self.prefix, *words]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, errors="replace")
         line = " ".join(map(str, words))
-        assert status in (None, done.returncode), f"`{line}` exited with {done.returncode}:\n{readable(done.stdout)}\n{done.stderr}"
+        assert status in (None, done.returncode), f"`{line}` exited with {done.returncode}:\n{done.stdout}\n{done.stderr}"
         return done.stdout.strip()
 
     def rconctl(self, *words: str | Path, host: str = MANAGER) -> str:
         return self.call("exec", host, "--", "rconctl", *words)
 
     def show(self, *words: str | Path, status: int | None = 0) -> str:
-        """Runs rconctl at a terminal, and prints and returns all that a user would see."""
+        """Runs rconctl without a terminal, as a CI job does. Prints and returns its output with its errors."""
         line = shlex.join(["rconctl", *map(str, words)])
         print("$", line)
-        terminal = ["script", "--quiet", "--return", "--command", f"stty cols 250 rows 50; exec {line}", f"{self.scratch}/typescript"]
-        output = readable(self.call("exec", MANAGER, "--", *terminal, status=status))
+        output = self.call("exec", MANAGER, "--", "sh", "-c", f"exec {line} 2>&1", status=status)
         print(output)
         return output
 

@@ -17,8 +17,8 @@ class Scenario:
         self.lab, self.application = lab, application
         self.clients: list[Client] = []
         self.failures: list[str] = []
-        # The release of each deploy; None for the broken one.
-        self.releases: list[str | None] = []
+        # The text of the release that must serve.
+        self.release = "release 1"
 
     def run(self, steps: list[str]) -> None:
         """Failed requests are collected, so that one run shows those of all steps."""
@@ -58,22 +58,26 @@ class Scenario:
             lab.rconctl("image", "import", *changes, image / "root.tar", recipe.stem)
 
     def deploy(self) -> None:
-        self.deploy_release("release 1")
+        self.release_with(*self.deploy_command())
         options = self.lab.rconctl("network", "inspect", "--format", "{{json .Options}}", f"{STACK}_default")
         assert '"encrypted"' in options and '"false"' not in options, f"the stack's network is not encrypted: {options}"
         self.clients = [Client(operation) for operation in self.application.start()]
 
     def update(self) -> None:
         self.application.edit(*self.application.update)
-        self.deploy_release("release 2")
+        self.release_with(*self.deploy_command())
+        self.release = "release 2"
 
     def broken_update(self) -> None:
         self.application.edit(*self.application.breakage)
-        self.deploy_release(None)
+        output = self.lab.show(*self.deploy_command(), status=1)
+        for expected in [self.application.breakage_log, "the stack was rolled back to release", "and is serving"]:
+            assert expected in output, f"the deploy did not print {expected!r}"
 
     def rollback(self) -> None:
-        self.lab.show("stack", "rollback", STACK)
-        self.releases.pop()
+        """A broken update has been rolled back already, so this goes back further."""
+        self.release_with("stack", "rollback", "--to", "1", STACK)
+        self.release = "release 1"
 
     def drain(self) -> None:
         for service in [self.application.service, *self.application.also_drained]:
@@ -102,14 +106,15 @@ class Scenario:
             failures, outage_s = client.failures_until(ended)
             if outage_s > self.application.outages.get(step, 0):
                 self.failures += [f"{step}: {failure}" for failure in failures]
-        self.application.check(next(filter(None, reversed(self.releases))))
+        self.application.check(self.release)
 
-    def deploy_release(self, release: str | None) -> None:
-        command = ["stack", "deploy", "--build", "-c", str(self.application.source / "compose.yaml"), STACK]
-        output = self.lab.show(*command, status=0 if release else 1)
-        expected = f"https://{self.application.host}: serving" if release else self.application.breakage_log
-        assert expected in output, f"the deploy did not print {expected!r}"
-        self.releases.append(release)
+    def deploy_command(self) -> list[str]:
+        return ["stack", "deploy", "-c", str(self.application.source / "compose.yaml"), STACK]
+
+    def release_with(self, *command: str) -> None:
+        output = self.lab.show(*command)
+        for expected in [f"https://{self.application.host}: serving", f"of stack {STACK} is serving"]:
+            assert expected in output, f"the command did not print {expected!r}"
 
     def restart(self, hosts: list[str], stop: Callable[[str], object]) -> None:
         print("restarting", *hosts)

@@ -17,7 +17,7 @@ class Test(Application):
     breakage = ("nginx.conf", "index index.php;", "index index.php;\n    brotli on;")
     breakage_log = 'unknown directive "brotli"'
     # PHP-FPM writes to the volume, so it stops first and stays on its node. nginx only reads it, and starts first.
-    outages = {"update": 15, "drain": 60, "reboot": 60, "power-failure": 120}
+    outages = {"update": 15, "rollback": 15, "drain": 60, "reboot": 60, "power-failure": 120}
 
     def start(self) -> list[Operation]:
         self.uploads: list[str] = []
