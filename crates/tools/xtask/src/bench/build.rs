@@ -53,7 +53,7 @@ fn base_megabytes(effort: Effort) -> usize {
 fn redeploy_ours(effort: Effort) -> anyhow::Result<Runs> {
     let site = Site::managers(HOSTS.len())?;
     write_project(&site, "build: app", effort)?;
-    redeploy(&site, "rconctl", "rconctl stack deploy --build -c compose.yaml bench", effort)
+    redeploy(&site, "rconctl", "rconctl stack deploy --detach --build -c compose.yaml bench", effort)
 }
 
 fn redeploy_docker(effort: Effort) -> anyhow::Result<Runs> {

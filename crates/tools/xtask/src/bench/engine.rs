@@ -1,6 +1,7 @@
 //! Container engines with networks and files of their own, which go with the lab. All of them understand Docker's words.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use rcon_lab::DockerEngine;
@@ -24,7 +25,7 @@ pub struct Engine {
     /// The start of its command line, for a shell of that host.
     pub client: String,
     /// Ends with this.
-    _daemon: Option<DockerEngine>,
+    daemon: Option<DockerEngine>,
 }
 
 impl Engine {
@@ -45,14 +46,14 @@ impl Engine {
     /// The daemon that this host has.
     pub fn ours(site: &Site, host: &'static str) -> anyhow::Result<Self> {
         site.import_image(host)?;
-        Ok(Self { name: "rcon", host, client: "rconctl".into(), _daemon: None })
+        Ok(Self { name: "rcon", host, client: "rconctl".into(), daemon: None })
     }
 
     /// Starts a Docker Engine; after [`Engine::ours`], whose image it gets.
     pub fn docker(site: &Site, host: &'static str) -> anyhow::Result<Self> {
         let daemon = DockerEngine::start_with_networks(&site.lab, host)?.context("docker is not installed")?;
         let client = daemon.client().to_owned();
-        Self { name: "docker", host, client, _daemon: Some(daemon) }.with_image(site, "version --format '{{.Server.Version}}'")
+        Self { name: "docker", host, client, daemon: Some(daemon) }.with_image(site, "version --format '{{.Server.Version}}'")
     }
 
     /// Its runtime is runc, for crun refuses hosts that have both versions of cgroups.
@@ -65,7 +66,7 @@ impl Engine {
              --storage-driver overlay --runtime runc --cgroup-manager cgroupfs --events-backend file",
             storage.display()
         );
-        Self { name: "podman", host, client, _daemon: None }.with_image(site, "--version")
+        Self { name: "podman", host, client, daemon: None }.with_image(site, "--version")
     }
 
     fn with_image(self, site: &Site, version_command: &str) -> anyhow::Result<Self> {
@@ -79,6 +80,20 @@ impl Engine {
     pub fn address(&self, site: &Site) -> anyhow::Result<String> {
         let host = site.lab.status()?.hosts.into_iter().find(|host| host.name == self.host);
         Ok(host.with_context(|| format!("there is no host `{}`", self.host))?.address.to_string())
+    }
+
+    /// The socket of its daemon, as the machine sees it. Not for podman, which has none.
+    pub fn socket(&self, site: &Site) -> anyhow::Result<PathBuf> {
+        match &self.daemon {
+            Some(docker) => Ok(docker.socket().to_owned()),
+            None => site.host(self.host)?.socket.with_context(|| format!("`{}` is off", self.host)),
+        }
+    }
+
+    /// Its client, for a socket that leads to its daemon. Not for podman.
+    pub fn through(&self, socket: &Path) -> Self {
+        let flag = if self.is_ours() { "rconctl --host " } else { "docker -H unix://" };
+        Self { name: self.name, host: self.host, client: format!("{flag}{}", socket.display()), daemon: None }
     }
 
     /// Whether it is the one that the others are compared with.

@@ -34,6 +34,7 @@ mod revoke;
 mod scale;
 mod services;
 mod site;
+mod slow_link;
 mod stacks;
 mod standby;
 mod start;
