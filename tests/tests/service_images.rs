@@ -150,8 +150,10 @@ fn a_missing_image_shows_on_the_task_until_a_node_has_it() {
     let cluster = Cluster::one_manager(2);
     let (h1, image) = (cluster.rconctl("h1"), "127.0.0.1:1/late");
     let flags = ["--name", "late", "--constraint", "node.hostname==h1", "--restart-delay", "500ms"];
-    let created = h1.finish(&[&["service", "create", "-d"], &flags[..], &[image, "sleep", "1000"]].concat()).unwrap();
-    assert!(created.status.success() && created.stderr.contains("not pinned"), "{created:?}");
+    let create = |more: &[&'static str]| [&["service", "create", "-d"], &flags[..], more, &[image, "sleep", "1000"]].concat();
+    let refusal = h1.fail(&create(&[])).unwrap();
+    assert!(refusal.contains("could not resolve image") && refusal.contains("`--no-resolve-image`"), "{refusal}");
+    h1.run(&create(&["--no-resolve-image"])).unwrap();
     let task = h1.wait_for_task_error("late", "no node has image `127.0.0.1:1/late:latest`");
     assert_eq!(task.state, "Rejected");
 
@@ -209,8 +211,10 @@ fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
     assert_eq!(nodes(&h1.wait_for_tasks("app", 2)), ["h1", "h2"]);
     // Tasks fetch by digest and set no tag.
     cluster.rconctl("h2").run(&["tag", &image, &name]).unwrap();
-    let created = h1.finish(&["service", "create", "-d", "--name", "second", "--replicas", "0", &name]).unwrap();
-    assert!(created.stderr.contains("using the cluster's copy"), "{created:?}");
+    // A pulled copy does not tell what the tag means now.
+    let refusal = h1.fail(&["service", "create", "-d", "--name", "second", "--replicas", "0", &name]).unwrap();
+    assert!(refusal.contains("could not resolve image"), "{refusal}");
+    h1.run(&["service", "create", "-d", "--name", "second", "--replicas", "0", &image]).unwrap();
     assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} second").unwrap(), image);
 }
 
@@ -261,11 +265,11 @@ fn a_tag_means_what_its_registry_says_however_slow_it_is_and_whatever_a_node_has
     proxy.delay(Duration::ZERO);
     let fail_once = || (0..6).for_each(|_| proxy.refuse("GET /v2/", 503));
     fail_once();
-    let deployed = h1.finish(&deploy).unwrap();
-    assert!(deployed.status.success() && deployed.stderr.contains("keeps the image that it has"), "{deployed:?}");
+    let refusal = h1.fail(&deploy).unwrap();
+    assert!(refusal.contains("may be older than the service's image"), "{refusal}");
     h1.run(&["rmi", &name]).unwrap();
     fail_once();
-    assert!(h1.fail(&update).unwrap().contains("the service was not updated"));
+    assert!(h1.fail(&update).unwrap().contains("could not resolve image"));
     assert_eq!(digest_of("shop_app"), second);
 }
 

@@ -86,8 +86,7 @@ fn a_bad_update_rolls_back_and_no_request_fails() {
 
     assert_no_request_failed(load);
     let after = h1.wait_for_tasks("web", 3);
-    assert_eq!(after.iter().filter(|task| before.contains(task)).count(), 2, "only one slot is touched: {after:#?}");
-    assert!(after.iter().all(|task| task.image == before[0].image), "{after:#?}");
+    assert_eq!(after, before, "the new task starts first, so no task that serves is replaced");
 }
 
 #[test]

@@ -67,22 +67,6 @@ impl Site {
         self.cluster.rconctl("h1").fail(&self.deploy_line(flags).split_whitespace().collect::<Vec<_>>()).unwrap()
     }
 
-    /// The error of a deploy during which `command` runs, between the plan and the first write. A credential helper is asked at that time.
-    #[track_caller]
-    fn refused_after(&self, command: &str) -> String {
-        let directory = self.directory.display();
-        self.write("config.json", r#"{"credsStore": "test"}"#);
-        // The first call is for the lookup of the image.
-        let helper = format!("cat >/dev/null; mkdir {directory}/asked || {command} >&2; echo credentials not found in native keychain");
-        self.write("helper", &format!("#!/bin/sh\n{helper}; exit 1"));
-        let deploy = self.deploy_line("--with-registry-auth");
-        let script =
-            format!("cd {directory} && install helper docker-credential-test && DOCKER_CONFIG=$PWD PATH=$PWD:$PATH rconctl {deploy}");
-        let finished = self.cluster.lab.run("h1", &["sh", "-c", &script]).unwrap();
-        assert_eq!(finished.status.code(), Some(1), "{finished:?}");
-        finished.stderr
-    }
-
     fn tasks(&self, service: &str) -> Vec<Task> {
         self.cluster.rconctl("h1").tasks(&format!("shop_{service}")).unwrap()
     }
@@ -128,7 +112,7 @@ fn a_stack_is_deployed_listed_removed_and_deployed_again_at_once_with_its_volume
 }
 
 #[test]
-fn a_deploy_changes_what_its_dry_run_shows_and_an_unchanged_one_writes_nothing() {
+fn a_deploy_changes_what_its_dry_run_shows_and_an_unchanged_one_makes_no_release() {
     let Some(site) = Site::new(FILE) else { return };
     assert_eq!(
         site.deploy("--dry-run"),
@@ -138,14 +122,8 @@ fn a_deploy_changes_what_its_dry_run_shows_and_an_unchanged_one_writes_nothing()
     site.deploy("--detach=false");
     site.run("service update --quiet --force shop_web");
     let (db, web) = (site.tasks("db"), site.tasks("web"));
-    let revision = || site.run("network inspect --format {{.Revision}} shop_default");
-    // The node may still report the end of the replaced task.
-    eventually("a deploy leaves the log alone", || {
-        let before = revision();
-        assert_eq!(site.deploy(""), "Service shop_db is up to date\nService shop_web is up to date");
-        ensure!(revision() == before, "it was at {before}");
-        Ok(())
-    });
+    assert_eq!(site.deploy("--quiet"), "Service shop_db is up to date\nService shop_web is up to date");
+    assert_eq!(site.run("stack history --format '{{.ID}} {{.Kind}}' shop"), "2 update\n1 deploy");
     assert_eq!(site.deploy("--dry-run"), "No changes.");
 
     site.write("page", "second\n");
@@ -186,14 +164,15 @@ fn a_deploy_that_is_refused_anywhere_changes_nothing() {
 }
 
 #[test]
-fn an_interrupted_deploy_is_finished_by_running_it_again() {
+fn a_deploy_finishes_without_its_client_and_running_it_again_changes_nothing() {
     let Some(site) = Site::new(FILE) else { return };
     let pid = site.directory.join("pid").display().to_string();
     let deploy = site.deploy_line("--detach=false");
     let killed = format!("sh -c 'echo $$ >{pid}; exec rconctl {deploy}' | {{ grep -q 'Creating service' && kill -9 $(cat {pid}); }}");
     site.cluster.lab.run("h1", &["sh", "-c", &killed]).unwrap();
-    site.deploy("--detach=false");
     site.wait_for_page("first");
+    let again = site.deploy("");
+    assert!(again.ends_with("Release 1 of stack shop is serving"), "{again}");
     assert_eq!(site.deploy("--dry-run"), "No changes.");
 }
 
@@ -213,14 +192,14 @@ volumes: {data: }
 ";
     let Some(site) = Site::new(file) else { return };
     let h1 = site.cluster.rconctl("h1");
-    site.deploy("");
+    site.deploy("--detach");
     h1.wait_for_tasks("shop_early", 1);
     h1.wait_for_task_error("shop_migrate", "waiting for service shop_db to be healthy");
     h1.wait_for_task_error("shop_web", "waiting for service shop_migrate to complete");
 
     site.run("service exec shop_early.1 touch /data/ready");
     h1.wait_for_tasks("shop_web", 1);
-    site.deploy("");
+    site.deploy("--detach");
     assert_eq!(site.tasks("migrate").iter().map(|task| task.state.as_str()).collect::<Vec<_>>(), ["Complete"]);
 }
 
@@ -252,7 +231,7 @@ fn at_a_terminal_a_deploy_ends_with_the_urls_or_with_the_log_of_the_failed_task(
 
     let job = "  job: {image: $IMAGE, command: sh -c 'echo no such table; exit 3', restart: no, deploy: {mode: replicated-job}}\n  db:";
     site.write("compose.yaml", &file.replace("  db:", job));
-    assert_eq!(deploy(&["http://shop.lan: serving", "no such table", "`rconctl stack rollback shop`"]), Some(1));
+    assert_eq!(deploy(&["http://shop.lan: serving", "no such table", "rolled back to release 1, and is serving"]), Some(1));
 }
 
 #[test]
@@ -298,7 +277,12 @@ fn a_rollback_restores_configs_and_pruned_services_and_runs_no_completed_job_aga
     let runs = site.tasks("job").len();
 
     let plan = site.run("stack rollback --dry-run shop");
-    assert!(plan.ends_with("\n- service shop_store\n~ service shop_job\n~ service shop_web\n+ service shop_db"), "{plan}");
+    assert!(plan.starts_with("Stack shop would return to release 1\n") && !plan.contains("runs again"), "{plan}");
+    let objects = plan.lines().filter(|line| line.starts_with(['-', '+', '~'])).map(|line| line.split(" (").next().unwrap());
+    let mut objects: Vec<&str> = objects.collect();
+    objects.sort_unstable();
+    let expected = ["+ service shop_db", "- service shop_store", "~ config shop_page", "~ service shop_job", "~ service shop_web"];
+    assert_eq!(objects, expected, "{plan}");
     site.run("stack rollback shop");
     assert_eq!(site.cluster.page("h1").unwrap().trim(), "first");
     assert_eq!(site.objects(), "shop_db shop_job shop_web shop_default shop_key shop_page");
@@ -319,8 +303,9 @@ services:
     let Some(site) = Site::new(file) else { return };
     site.deploy("--detach=false");
     site.write("compose.yaml", &file.replace("'true'", "'false'"));
-    site.refused("--detach=false");
-    site.run("stack rollback shop");
+    let failure = site.refused("--detach=false");
+    assert!(failure.contains("rolled back to release 1, and is serving"), "{failure}");
+    assert_eq!(site.run("stack rollback --quiet shop"), "Stack shop already has the services of release 1");
     site.write("compose.yaml", file);
     let again = site.cluster.rconctl("h1").finish(&Vec::from_iter(site.deploy_line("--detach=false").split(' '))).unwrap();
     assert_eq!(again.stdout.matches("is up to date").count(), 2);
@@ -339,29 +324,45 @@ fn a_deploy_that_fails_before_it_changes_a_service_keeps_the_rollback_target() {
     site.deploy("");
     let plan = site.run("stack rollback --dry-run shop");
     site.write("compose.yaml", &file("third"));
-    let refusal = site.refused_after("rconctl network create -d overlay shop_third");
+    site.run("network create -d overlay shop_third");
+    let refusal = site.refused("");
     assert!(refusal.contains("shop_third"), "{refusal}");
     assert_eq!(site.run("stack rollback --dry-run shop"), plan);
 }
 
 #[test]
 fn a_deploy_fails_and_changes_nothing_if_a_prune_removes_its_new_image() {
-    let Some(site) = Site::new("services: {app: {image: $IMAGE, scale: 0}}") else { return };
+    let Some(site) = Site::new("") else { return };
+    // A running job holds the second deploy between the lookup of its images and its commit.
+    let job = format!("command: sh -c 'until test -e /out/go; do sleep 0.1; done', volumes: ['{}:/out']", site.directory.display());
+    let job = format!("job: {{image: $IMAGE, {job}, deploy: {{mode: replicated-job}}}}");
+    site.write("compose.yaml", &format!("services:\n  app: {{image: $IMAGE, scale: 0}}\n  {job}"));
     let image = || site.run("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_app");
-    site.deploy("");
+    site.deploy("--detach");
+    eventually("the job runs", || {
+        let tasks = site.tasks("job");
+        ensure!(tasks.iter().any(|task| task.state == "Running"), "{tasks:#?}");
+        Ok(())
+    });
     let before = image();
     site.cluster.import_image("h1");
-    let refusal = site.refused_after("rconctl image prune -af");
-    assert!(refusal.contains("any more; nothing was changed"), "{refusal}");
+    let line = site.deploy_line("--detach");
+    let mut terminal = Terminal::rconctl(&site.cluster.lab, "h1", &line.split_whitespace().collect::<Vec<_>>());
+    terminal.expect("Waiting for job");
+    site.run("image prune -af");
+    site.write("go", "");
+    terminal.expect("any more; nothing was changed");
+    assert_eq!(terminal.finish().code(), Some(1));
     assert_eq!(image(), before);
 }
 
 #[test]
-fn a_deploy_says_that_a_failed_job_without_a_change_does_not_run_again() {
+fn a_deploy_runs_a_failed_job_again_without_a_change() {
     let job = "services: {job: {image: $IMAGE, command: 'false', restart: 'no', deploy: {mode: replicated-job}}}";
     let Some(site) = Site::new(job) else { return };
-    for is_repeated in [false, true] {
-        let error = site.refused("--detach=false");
-        assert_eq!(error.contains("does not run again"), is_repeated, "{error}");
+    for run in [1, 2] {
+        let error = site.refused("");
+        assert!(error.contains(&format!("release {run} of stack shop has failed")), "{error}");
+        assert_eq!(site.tasks("job").len(), run);
     }
 }

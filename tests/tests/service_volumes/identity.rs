@@ -42,7 +42,7 @@ volumes: {{aa: {{}}, bb: {{}}, orders: {{external: true}}}}
 "
     );
     std::fs::write(&file, text).unwrap();
-    h1.line(&format!("stack deploy --resolve-image never -c {file} s")).unwrap();
+    h1.line(&format!("stack deploy --detach --resolve-image never -c {file} s")).unwrap();
     h1.wait_for_task_error("s_d", "volume `orders` is external, and no node has it");
     h1.line("volume create --node h2 orders").unwrap();
     wait_for_volumes(h1, &["orders h2 s_d.1", "s_aa h2 s_a.1,s_c.1", "s_bb h2 s_b.1,s_c.1"]);
