@@ -7,6 +7,7 @@ use super::operations::{FrontEnd, Operation, Step};
 pub const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 /// Each has one service, so that every front end can change every service.
 pub const STACKS: [&str; 2] = ["a", "b"];
+/// The first is encrypted, and the second is plain.
 pub const NETWORKS: [&str; 2] = ["back", "front"];
 pub const PORTS: [u16; 3] = [8080, 8081, 8082];
 /// The numbers of the images, aliases and host names.
@@ -43,6 +44,11 @@ pub struct TaskSpec {
 }
 
 impl TaskSpec {
+    /// Whether a change to `new` ends the protection of the encrypted network.
+    fn leaves_encryption(&self, new: &Self) -> bool {
+        self.networks.contains(NETWORKS[0]) && !new.networks.contains(NETWORKS[0])
+    }
+
     /// What its tasks answer.
     pub fn page(&self) -> String {
         format!(
@@ -66,7 +72,7 @@ pub struct Service {
 pub enum Previous {
     None,
     Spec(Spec),
-    /// After the rollback of a paused update. The manual promises nothing about a second one.
+    /// After the rollback of a paused update, or an automatic one with changes. The manual promises nothing about a second one.
     Unspecified,
 }
 
@@ -109,7 +115,7 @@ impl Model {
         match &step.operation {
             Operation::Create(stack, spec) | Operation::Update(stack, spec) => {
                 let spec = self.as_stored(stack, spec.clone(), step.front_end);
-                self.deploy(stack, spec, &mut expected);
+                self.deploy(stack, spec, step.front_end, &mut expected);
             }
             Operation::Rollback(stack) => self.roll_back(stack, &mut expected),
             Operation::Remove(stack) => drop(self.services.remove(stack)),
@@ -118,7 +124,7 @@ impl Model {
                 for (stack, Service { mut spec, .. }) in self.services.clone() {
                     if spec.task.secret.is_some() {
                         spec.task.secret = Some(*version);
-                        self.deploy(stack, spec, &mut expected);
+                        self.deploy(stack, spec, step.front_end, &mut expected);
                     }
                 }
             }
@@ -151,8 +157,10 @@ impl Model {
         spec
     }
 
-    fn deploy(&mut self, stack: Name, spec: Spec, expected: &mut Expectation) {
-        if self.refuses(stack, &spec) {
+    fn deploy(&mut self, stack: Name, spec: Spec, front_end: FrontEnd, expected: &mut Expectation) {
+        // Only flags name the network that the service leaves.
+        let is_exposed = self.services.get(stack).is_some_and(|old| old.spec.task.leaves_encryption(&spec.task));
+        if self.refuses(stack, &spec) || (is_exposed && front_end != FrontEnd::Flags) {
             expected.fails = true;
             return;
         }
@@ -166,17 +174,30 @@ impl Model {
         expected.fails |= spec.task.crashes;
         let good = old.serving().clone();
         let service = match (spec.task.crashes, spec.rolls_back) {
-            (true, true) => Service { spec: good, previous: Previous::None, paused_from: None },
+            (true, true) => self.after_automatic_rollback(&good, &spec, front_end),
             (true, false) => Service { spec, previous: Previous::Spec(good.clone()), paused_from: Some(good) },
             (false, _) => Service { spec, previous: Previous::Spec(good), paused_from: None },
         };
         self.services.insert(stack, service);
     }
 
+    /// The service keeps an encrypted network of the `failed` specification. The rollback of a deploy uses the current external secret.
+    fn after_automatic_rollback(&self, good: &Spec, failed: &Spec, front_end: FrontEnd) -> Service {
+        let mut spec = good.clone();
+        if failed.task.leaves_encryption(&good.task) {
+            (spec.task.networks, spec.task.alias) = (failed.task.networks.clone(), failed.task.alias);
+        }
+        if front_end == FrontEnd::Compose {
+            spec.task.secret = spec.task.secret.map(|_| self.secret);
+        }
+        let previous = if spec == *good { Previous::None } else { Previous::Unspecified };
+        Service { spec, previous, paused_from: None }
+    }
+
     fn roll_back(&mut self, stack: Name, expected: &mut Expectation) {
         let old = self.services[stack].clone();
         match &old.previous {
-            Previous::Spec(spec) if !self.refuses(stack, spec) => {
+            Previous::Spec(spec) if !self.refuses(stack, spec) && !old.spec.task.leaves_encryption(&spec.task) => {
                 if old.spec.task != spec.task {
                     expected.replace(stack, old.serving_count(), spec);
                 }

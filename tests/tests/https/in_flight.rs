@@ -29,7 +29,8 @@ fn request(cluster: &Cluster, server: &TcpListener, (name, host, port): (&str, &
         let served = eventually("it arrives or is refused", || match server.accept() {
             Ok((served, _)) => {
                 served.set_read_timeout(Some(STOP))?;
-                ensure!(served.peek(&mut [0])? > 0, "that was a proxy's probe");
+                let mut first = [0];
+                ensure!(served.peek(&mut first)? > 0 && first == *b"G", "that was a proxy's probe or HEAD check");
                 Ok(Some(served))
             }
             Err(_) => Ok(client.peek(&mut [0]).map(|_| None)?),

@@ -11,6 +11,9 @@ use crate::{dashboard::browser::Browser, nat::cluster_of};
 
 const HOSTS: [&str; 2] = ["h1", "h2"];
 const ADMIN: &str = "https://app.example.net/admin";
+/// The open routes that lead to the port and the paths of the protected ones.
+const BYPASSES: &str = "--unprotect '*.plain.test/admin' --unprotect '*.plain.test/office' \
+    --unprotect app.example.net/api/admin --unprotect app.example.net/api/office";
 /// With the passwords `first` and `second`.
 const USERS: [&str; 2] = [
     "ann:$2y$04$abcdefghijklmnopqrstuuvybHXQqehXl2NdtAhT6BAmwe6EZ8HOi\n",
@@ -75,13 +78,18 @@ fn every_option_works_on_each_ingress_node_and_lasts_through_a_rollback_and_a_re
     site.check("h1", "ann:second");
     site.shell("rconctl service create -d --no-resolve-image --replicas 0 --name staff --route app.example.net/staff:80,allow=::1 nginx")
         .unwrap();
-    let warned = site.shell("rconctl service rm staff 2>&1").unwrap();
-    assert!(warned.contains("the service site_web serves it without `allow`"), "{warned}");
+    let opens_staff = |command: &str| {
+        site.refuses(
+            command,
+            "app.example.net/staff would no longer be protected by `allow`: the route app.example.net of service `site_web`",
+        );
+        site.shell(&format!("{command} --unprotect app.example.net/staff")).unwrap();
+    };
+    opens_staff("rconctl service rm staff");
     let staff = "services: {staff: {image: nginx, deploy: {replicas: 0, x-rcon: {routes: ['app.example.net/staff:80,allow=::1']}}}}";
     fs::write(format!("{}/staff.yaml", site.directory), staff).unwrap();
     site.shell("rconctl stack deploy -d --resolve-image never -c compose.yaml -c staff.yaml site").unwrap();
-    let warned = site.shell("rconctl stack rollback -d --force site 2>&1").unwrap();
-    assert!(warned.contains("the service site_web serves it without `allow`"), "{warned}");
+    opens_staff("rconctl stack rollback -d site");
 }
 
 /// The stack `site`, with the directory of its files.
@@ -114,8 +122,10 @@ impl<'a> Site<'a> {
         site.shell("rconctl certificate create --cert wildcard.crt --key wildcard.key wildcard").unwrap();
         let deploy = "rconctl stack deploy -d --resolve-image never -c compose.yaml site";
         site.refuses(deploy, "line 1 of the htpasswd file");
-        let warned = site.shell(&format!("cp first users && {deploy} 2>&1")).unwrap();
-        assert!(warned.contains("leads to the same port and path as app.example.net/admin"), "{warned}");
+        site.shell("cp first users").unwrap();
+        site.refuses(deploy, "would lead to the same port and path as app.example.net/admin");
+        site.refuses(deploy, BYPASSES);
+        site.shell(&format!("{deploy} {BYPASSES}")).unwrap();
         setup.cluster.rconctl("h1").wait_for_tasks("site_web", 2);
         site
     }
@@ -181,8 +191,8 @@ impl<'a> Site<'a> {
         assert_eq!(docker.request("POST", &target, &service["Spec"]).unwrap().status, 200);
         assert_eq!(routes(), before);
 
-        let warned = self.shell("rconctl service update -d --route-add app.example.net/admin:80 site_web 2>&1").unwrap();
-        assert!(warned.contains("app.example.net/admin is no longer protected by `auth`"), "{warned}");
+        // The flag names the protected route, so it needs no `--unprotect`.
+        self.shell("rconctl service update -d --route-add app.example.net/admin:80 site_web").unwrap();
         self.see("h2", &[ADMIN], "200");
         self.shell("rconctl service rollback -d site_web").unwrap();
         self.see("h2", &[ADMIN], "401");
@@ -250,24 +260,30 @@ impl<'a> Site<'a> {
 /// One node with the service `web`, whose route is open.
 fn open_route() -> Option<Cluster> {
     let cluster = machine_can().then(|| cluster_of(vec![HostOptions::default()]))?;
-    let flags = "--name web --stop-grace-period 1s --route a.test:80,tls=none";
+    let flags = "--name web --stop-grace-period 1s --update-monitor 500ms --rollback-monitor 500ms --route a.test:80,tls=none";
     cluster.rconctl("h1").line(&format!("service create -d --no-resolve-image {flags} {IMAGE} httpd -f -h /www")).unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
     Some(cluster)
 }
 
 #[test]
-fn a_manual_and_an_automatic_rollback_warn_of_a_route_that_they_open() {
+fn a_manual_rollback_opens_a_route_only_if_it_names_it_and_an_automatic_one_never() {
     let Some(cluster) = open_route() else { return };
     let h1 = cluster.rconctl("h1");
     let protect = "--route-add=a.test:80,tls=none,allow=192.0.2.1";
     h1.run(&["service", "update", "-q", protect, "web"]).unwrap();
-    let manual = h1.finish(&["service", "rollback", "-q", "web"]).unwrap().stderr;
+    let refusal = h1.fail(&["service", "rollback", "-q", "web"]).unwrap();
+    assert!(refusal.contains("a.test would no longer be protected by `allow`") && refusal.contains("`--unprotect a.test`"), "{refusal}");
+    wait_for_status(&cluster, "h1", "a.test", "403");
+    h1.line("service rollback -q --unprotect a.test web").unwrap();
+    wait_for_status(&cluster, "h1", "a.test", "200");
+
     let failing = ["service", "update", "-q", protect, "--entrypoint=/absent", "--update-failure-action=rollback", "web"];
     let automatic = h1.fail(&failing).unwrap();
-    for output in [manual, automatic, h1.line("service inspect --pretty web").unwrap()] {
-        assert!(output.contains("a.test is no longer protected by `allow`"), "{output}");
+    for output in [automatic, h1.line("service inspect --pretty web").unwrap()] {
+        assert!(output.contains("service `web` keeps the protection of a.test"), "{output}");
     }
+    wait_for_status(&cluster, "h1", "a.test", "403");
 }
 
 #[test]

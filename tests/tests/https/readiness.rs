@@ -77,7 +77,7 @@ fn an_internal_task_gets_no_traffic_until_it_listens_like_its_siblings() {
     h1.line(&format!("run -d --name client --network backend {IMAGE} sleep 1000")).unwrap();
     let old = h1.wait_for_tasks("app", 2);
 
-    h1.line("service update -d --update-monitor 0s --env-add GATE=/open app").unwrap();
+    h1.line("service update -d --update-monitor 0s --update-order stop-first --env-add GATE=/open app").unwrap();
     h1.wait_for_task_error("app", "waiting for the task to listen on port 80 like the service's other tasks, for up to 60 s");
     let running = h1.running_tasks("app").unwrap();
     assert!(running.len() == 1 && old.contains(&running[0]), "{running:?}");

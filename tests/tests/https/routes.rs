@@ -50,10 +50,12 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
         assert!(message.contains(refusal), "{message}");
     }
 
-    h1.line(&format!("service update -d --route-add {} web", route("a.test", 81))).unwrap();
-    serves("a.test", "502");
+    let refusal = h1.fail(&["service", "update", "-d", "--route-add", &route("a.test", 81), "web"]).unwrap();
+    assert!(refusal.contains("a.test would stop serving: service `web` does not listen on port 81"), "{refusal}");
+    h1.line(&format!("service update -d --route-rm a.test --route-add {} web", route("c.test", 81))).unwrap();
+    serves("c.test", "502");
     let verdict = h1.finish(&["network", "doctor", "h1", "web"]).unwrap().stdout;
-    assert!(verdict.contains("route a.test on node h1 does not reach") && verdict.contains("a task on node h2 accepts no"), "{verdict}");
+    assert!(verdict.contains("route c.test on node h1 does not reach") && verdict.contains("a task on node h2 accepts no"), "{verdict}");
     h1.line("service rollback -d web").unwrap();
     serves("a.test", "200");
 
@@ -78,12 +80,18 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
     assert_eq!(h1.tasks("web").unwrap().into_iter().map(|task| task.id).collect::<Vec<_>>(), [task]);
 }
 
-/// Deploys the stack `app`, whose one service listens on port 80, with a route to `port`.
+/// Deploys the stack `app`, whose one service listens on port 80, with a route to `port`. A failed release stays.
+///
+/// The route is a.test for port 80, and otherwise b.test, because a route that serves cannot move to a closed port.
 fn deploy_to_port(cluster: &Cluster, host: &str, service: &str, port: u16, flags: &str) -> anyhow::Result<String> {
     let file = cluster.lab.directory().join("compose.yaml");
     // The delay is longer than a command waits for a service that makes no progress.
-    let deploy =
-        json!({"update_config": {"monitor": "500ms"}, "restart_policy": {"delay": "10s"}, "x-rcon": {"routes": [route("a.test", port)]}});
+    let deploy = json!({
+        "update_config": {"monitor": "500ms", "failure_action": "pause"},
+        "rollback_config": {"monitor": "500ms"},
+        "restart_policy": {"delay": "10s"},
+        "x-rcon": {"routes": [route(if port == 80 { "a.test" } else { "b.test" }, port)]},
+    });
     std::fs::write(&file, json!({"services": {service: {"image": IMAGE, "command": SERVER, "deploy": deploy}}}).to_string())?;
     cluster.rconctl(host).line(&format!("stack deploy --resolve-image never -c {} {flags} app", file.display()))
 }
@@ -96,16 +104,21 @@ fn a_rollback_skips_a_deploy_with_a_wrong_port_and_a_renamed_service_is_told_to_
     let cluster = cluster_of(vec![HostOptions::default()]);
     let h1 = cluster.rconctl("h1");
     let deploy = |service: &str, port, flags: &str| deploy_to_port(&cluster, "h1", service, port, flags);
-    for (port, status) in [(80, "200"), (81, "502"), (82, "502")] {
-        deploy("web", port, "--detach=false").unwrap();
-        wait_for_status(&cluster, "h1", "a.test", status);
+    deploy("web", 80, "").unwrap();
+    wait_for_status(&cluster, "h1", "a.test", "200");
+    let failure = deploy("web", 81, "").unwrap_err().to_string();
+    for part in ["route http://b.test of service `app_web` does not answer", "`rconctl stack rollback app` returns to release 1"] {
+        assert!(failure.contains(part), "{failure}");
     }
+    deploy("web", 82, "--detach").unwrap();
+    wait_for_status(&cluster, "h1", "b.test", "502");
     assert!(h1.fail(&["stack", "rollback", "web"]).unwrap().contains("`rconctl service rollback app_web` undoes its last update"));
     h1.line("stack rollback app").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "200");
 
     // The same with a reboot between the two mistakes. The task may be in any state when the second one comes.
-    deploy("web", 81, "--detach=false").unwrap();
+    deploy("web", 81, "--detach").unwrap();
+    wait_for_status(&cluster, "h1", "b.test", "502");
     cluster.lab.off("h1").unwrap();
     cluster.lab.on("h1").unwrap();
     cluster.wait_until_whole(1);
@@ -126,9 +139,9 @@ fn a_new_leader_skips_a_deploy_with_a_wrong_port_too() {
     }
     let cluster = Cluster::up(3);
     ["h1", "h2", "h3"].into_iter().for_each(|host| cluster.import_image(host));
-    for (port, status) in [(80, "200"), (81, "502")] {
-        deploy_to_port(&cluster, "h1", "web", port, "--detach=false").unwrap();
-        wait_for_status(&cluster, "h1", "a.test", status);
+    for (port, flags, host, status) in [(80, "", "a.test", "200"), (81, "--detach", "b.test", "502")] {
+        deploy_to_port(&cluster, "h1", "web", port, flags).unwrap();
+        wait_for_status(&cluster, "h1", host, status);
     }
     let leader = cluster.rconctl("h1").leader().unwrap();
     let other = if leader == "h2" { "h3" } else { "h2" };
@@ -191,16 +204,20 @@ fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
     (0..3).for_each(|_| wait_for_status(&cluster, "h1", "a.test", "502"));
     shows("failing", "failing", "no valid HTTP/2 response");
 
+    // Only a new route can get a closed port.
+    h1.line("service update -d --route-rm a.test web").unwrap();
     h1.line(&format!("service update -d --route-add {} web", route("a.test", 3000))).unwrap();
     shows("failing", "failing", "on port 3000; it listens on port 80");
     let remedy = format!("service update --route-add '{}' web", route("a.test", 80));
-    for command in [&["service", "ls"][..], &["service", "scale", "-q", "web=1"]] {
-        let finished = h1.finish(command).unwrap();
-        let said = finished.stderr;
-        assert!(finished.status.success() && said.contains("warning: web (failing)") && said.contains(&remedy), "{said}");
-    }
-    let scaled = h1.line("service scale web=1").unwrap();
-    assert!(scaled.ends_with("verify: Service web is failing\nhttp://a.test: failing") && !scaled.contains("converged"), "{scaled}");
+    let listing = h1.finish(&["service", "ls"]).unwrap();
+    assert!(
+        listing.status.success() && listing.stderr.contains("warning: web (failing)") && listing.stderr.contains(&remedy),
+        "{listing:?}"
+    );
+    let scaled = h1.finish(&["service", "scale", "web=1"]).unwrap();
+    let failure = "error: route http://a.test of service `web` does not answer";
+    assert!(scaled.status.code() == Some(1) && scaled.stderr.contains(failure) && scaled.stderr.contains(&remedy), "{scaled:?}");
+    assert!(scaled.stdout.ends_with("http://a.test: failing\n") && !scaled.stdout.contains("converged"), "{scaled:?}");
     h1.line(&remedy).unwrap();
     shows("serving", "running", "");
 
@@ -235,7 +252,8 @@ fn a_failed_deploy_ends_with_its_failure_which_a_rollback_or_the_good_file_clear
     for rolls_back in [true, false] {
         let failed = deploy("echo no such table; exit 3");
         let end = failed.stdout.split_once("http://a.test: serving").map_or("", |(_, end)| end);
-        assert!(!failed.status.success() && end.contains("failed and was rolled back"), "{}", failed.stdout);
+        let has_failure = end.contains("of stack shop has failed") && end.contains("failed and was rolled back");
+        assert!(!failed.status.success() && has_failure, "{}", failed.stdout);
         assert_eq!(state(), "rolled back");
         let said = if rolls_back { h1.line("stack rollback shop").unwrap() } else { deploy(SERVER).success().unwrap() };
         assert_eq!(state(), "running", "{said}");

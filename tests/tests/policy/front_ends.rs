@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 /// `db` comes before the service that it names, and runs on another node than the manager.
 const STACK: &str = r#"
-x-quick: &quick {image: IMAGE, stop_signal: KILL}
+x-quick: &quick {image: IMAGE, stop_signal: KILL, deploy: {update_config: {monitor: 100ms}}}
 services:
   db:
     <<: *quick
     command: httpd -f -p 80 -h /etc
     deploy:
       placement: {constraints: [node.hostname==h2]}
-      update_config: {monitor: 1h}
-      rollback_config: {monitor: 1h}
+      update_config: {monitor: 2s}
+      rollback_config: {monitor: 2s}
       x-rcon: {allow_from: [SOURCES], allow_to: none}
   report: {<<: *quick, command: sleep 100000}
   web: {<<: *quick, command: sleep 100000}
@@ -50,13 +50,14 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     }
     let planned = deploy("'web:80'", &["--dry-run"]);
     assert_eq!(planned.trim(), "~ service shop_db\n    - NetworkPolicy.AllowFrom: \"shop_report:80\"");
-    deploy("'web:80'", &[]);
+    // The task has passed its monitor time in the first deploy.
+    let assert_unmonitored = |output: String| assert!(!output.contains("seconds to verify"), "{output}");
+    assert_unmonitored(deploy("'web:80'", &[]));
     assert_eq!(allowed(), ["web"]);
 
-    // None of these waits for the monitor period of an hour.
-    h1.line("service update --allow-from-rm shop_web:80 --allow-from-add shop_report shop_db").unwrap();
+    assert_unmonitored(h1.line("service update --allow-from-rm shop_web:80 --allow-from-add shop_report shop_db").unwrap());
     assert_eq!(allowed(), ["report"]);
-    h1.line("service rollback shop_db").unwrap();
+    assert_unmonitored(h1.line("service rollback shop_db").unwrap());
     assert_eq!(allowed(), ["web"]);
 
     let docker_update = |edit: &dyn Fn(&mut Value)| {
@@ -72,8 +73,15 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     assert_eq!(allowed(), [""; 0]);
     let refused = docker_update(&|labels| labels["rcon.allow_from"] = "*".into());
     assert!(refused["message"].as_str().unwrap().contains("no such label"), "{refused}");
-    let opened = docker_update(&|labels| drop(labels.as_object_mut().unwrap().remove("rcon.allow-from")));
-    assert!(opened["Warnings"].to_string().contains("allow list is removed"), "{opened}");
+    let omit_list = |labels: &mut Value| drop(labels.as_object_mut().unwrap().remove("rcon.allow-from"));
+    let kept = docker_update(&omit_list);
+    assert!(kept["Warnings"].to_string().contains("service shop_db keeps rcon.allow-from"), "{kept}");
+    assert_eq!(allowed(), [""; 0]);
+    let opened = docker_update(&|labels| {
+        omit_list(labels);
+        labels["rcon.unprotect"] = "shop_db".into();
+    });
+    assert_eq!(opened, json!({"Warnings": null}));
     assert_eq!(allowed(), ["report", "web"]);
     assert_eq!(h1.tasks("shop_db").unwrap(), tasks);
 

@@ -37,7 +37,7 @@ fn deploy(setup: &Setup, stack: usize) {
     let text = json!({"services": services, "networks": {"plain": external, "sealed": external, CLOSED: external}}).to_string();
     let file = setup.cluster.lab.directory().join(format!("{}.yaml", STACKS[stack]));
     std::fs::write(&file, text).unwrap();
-    setup.h1().line(&format!("stack deploy --resolve-image never -c {} {}", file.display(), STACKS[stack])).unwrap();
+    setup.h1().line(&format!("stack deploy --detach --resolve-image never -c {} {}", file.display(), STACKS[stack])).unwrap();
 }
 
 /// The addresses and VIPs of a service on one network.

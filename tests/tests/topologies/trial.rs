@@ -100,7 +100,7 @@ impl Trial<'_> {
         let services = format!("services: {{idle: {{image: {IMAGE}, deploy: {{replicas: 0}}}}}}");
         let file = self.cluster.lab.directory().join("compose.yaml");
         fs::write(&file, services + "\nnetworks: {default: {name: backend, attachable: true}}")?;
-        self.command("h1", &format!("stack deploy --resolve-image never -c {} app", file.display()))
+        self.command("h1", &format!("stack deploy --detach --resolve-image never -c {} app", file.display()))
     }
 
     /// Joins with one attempt, after which the node must be ready.
