@@ -17,7 +17,7 @@ fn deploy(cluster: &Cluster, network: &str) -> Finished {
     let text = format!("services: {{web: {{{}}}, client: {{{}}}}}\nnetworks: {{default: {{{network}}}}}", service("h2"), service("h1"));
     let file = cluster.lab.directory().join("compose.yaml");
     fs::write(&file, text).unwrap();
-    cluster.rconctl("h1").finish(&["stack", "deploy", "--resolve-image", "never", "-c", file.to_str().unwrap(), "app"]).unwrap()
+    cluster.rconctl("h1").finish(&["stack", "deploy", "-d", "--resolve-image", "never", "-c", file.to_str().unwrap(), "app"]).unwrap()
 }
 
 #[track_caller]

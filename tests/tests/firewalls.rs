@@ -136,7 +136,8 @@ fn a_published_port_is_closed_by_the_firewall_of_each_node_until_the_named_comma
     let rconctl = |line: &str| shell(&cluster, "h1", &format!("rconctl {line} 2>&1")).unwrap();
     rconctl("network create --driver overlay --attachable --ipv6 app");
     let service = "service create --no-resolve-image --network app --update-monitor 1s";
-    let stack = format!("services:\n  web: {{image: '{IMAGE}', init: true, command: httpd -f -h /www, ports: ['8084:80']}}");
+    let keys = "init: true, command: httpd -f -h /www, ports: ['8084:80'], deploy: {update_config: {monitor: 100ms}}";
+    let stack = format!("services:\n  web: {{image: '{IMAGE}', {keys}}}");
     for (port, command) in [
         (8080, format!("run -d -p 8080:80 {}", *SERVER)),
         (8081, format!("{service} -q --name mesh --constraint node.hostname==h2 -p 8081:80 {}", *SERVER)),

@@ -109,7 +109,8 @@ fn a_node_fetches_only_the_layers_that_it_lacks_and_collects_only_old_images_of_
         copied.insert(id(&cluster, "h1", name));
         wait_for_images(&cluster, "h2", &copied);
     }
-    h1.line("service update -d --image current previous").unwrap();
+    // Only a specification that has served becomes the next rollback target.
+    h1.line("service update -q --image current previous").unwrap();
     let kept = BTreeSet::from([id(&cluster, "h2", IMAGE), previous, current.clone(), tagged.clone(), used.clone()]);
     wait_for_images(&cluster, "h2", &(&kept | &copied));
     assert_eq!(shell(&cluster, "h2", "find h2/data/content/sha256 -size +100k | wc -l"), "1");

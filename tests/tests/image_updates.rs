@@ -1,4 +1,4 @@
-//! An update within one tag never moves a service to an older image unasked, and says when it keeps an old one.
+//! An update within one tag gives a service the registry's image or the newest build, and is refused if it has neither.
 
 use std::fs;
 
@@ -6,6 +6,9 @@ use rcon_tests::{
     Client, Cluster, Docker, IMAGE, eventually, machine_can,
     registry::{Registry, Security, Troublemaker, response},
 };
+
+const FORCE: &str = "service update -d --force shop_app";
+const OLDER: &str = "may be older than the service's image";
 
 /// Writes the file of the stack `shop`, and returns the arguments that deploy it.
 fn stack(cluster: &Cluster, image: &str) -> String {
@@ -31,10 +34,21 @@ fn assert_says(output: &str, text: &str) {
 }
 
 #[track_caller]
-fn assert_image_is_kept(cluster: &Cluster, host: &str, tag: &str) {
+fn assert_is_refused(cluster: &Cluster, tag: &str, cause: &str) {
     let before = image(cluster);
-    assert_says(&warnings(cluster, host, &stack(cluster, tag)), "keeps the image that it has");
-    assert_says(&cluster.rconctl(host).fail(&["service", "update", "-d", "--image", tag, "shop_app"]).unwrap(), "was not updated");
+    for line in [stack(cluster, tag), format!("service update -d --image {tag} shop_app")] {
+        let refusal = cluster.rconctl("h1").fail(&Vec::from_iter(line.split(' '))).unwrap();
+        assert_says(&refusal, "could not resolve image");
+        assert_says(&refusal, cause);
+        assert_eq!(image(cluster), before);
+    }
+}
+
+#[track_caller]
+fn assert_force_keeps_the_image(cluster: &Cluster) {
+    let before = image(cluster);
+    let said = warnings(cluster, "h1", FORCE);
+    assert!(!said.contains("image"), "{said}");
     assert_eq!(image(cluster), before);
 }
 
@@ -60,18 +74,20 @@ fn a_service_keeps_its_image_when_the_registry_loses_the_tag_or_fails() {
     import_as(&direct);
     h1.run(&["push", &direct]).unwrap();
     h1.run(&["rmi", &direct, IMAGE]).unwrap();
-    assert_says(&warnings(&cluster, "h1", "service update -d --force shop_app"), "is another image now");
+    assert_force_keeps_the_image(&cluster);
+    let first = image(&cluster);
     h1.line(&stack(&cluster, &tag)).unwrap();
+    assert_ne!(image(&cluster), first);
 
     proxy.intercept(|request, _| request.contains("/manifests/stable").then(|| response(404, &[], b"")));
-    assert_image_is_kept(&cluster, "h1", &tag);
+    assert_is_refused(&cluster, &tag, "--no-resolve-image");
     h1.run(&["rmi", &tag]).unwrap();
-    assert_image_is_kept(&cluster, "h1", &tag);
+    assert_is_refused(&cluster, &tag, "--no-resolve-image");
     h1.run(&["tag", "unpushed", &tag]).unwrap();
-    assert_image_is_kept(&cluster, "h1", &tag);
+    assert_is_refused(&cluster, &tag, OLDER);
     // The lookup fails as in an outage, but without the retries.
     proxy.intercept(|_, _| Some(response(400, &[], b"")));
-    assert_image_is_kept(&cluster, "h1", &tag);
+    assert_is_refused(&cluster, &tag, OLDER);
 
     // A later build is deployed without the registry.
     let pulled = image(&cluster);
@@ -82,16 +98,19 @@ fn a_service_keeps_its_image_when_the_registry_loses_the_tag_or_fails() {
     h1.line(&stack(&cluster, &tag)).unwrap();
     assert_ne!(image(&cluster), pulled);
 
-    // A build that was never pushed outlives the registry's older image, and its denial.
+    // A build that was never pushed gives way to the registry's image, but not to its denial.
     proxy.intercept(|_, _| None);
     import_as(&tag);
     h1.run(&["rmi", IMAGE]).unwrap();
     let id = h1.run(&["image", "inspect", "--format", "{{.Id}}", &tag]).unwrap();
     h1.run(&["service", "update", "-d", "--image", &id, "shop_app"]).unwrap();
-    assert_image_is_kept(&cluster, "h1", &tag);
+    assert_says(&warnings(&cluster, "h1", &stack(&cluster, &tag)), "is not used, because the registry has that tag");
+    assert_eq!(image(&cluster), pulled);
+    h1.run(&["service", "update", "-d", "--image", &id, "shop_app"]).unwrap();
+    assert_ne!(image(&cluster), pulled);
     h1.run(&["rmi", &tag]).unwrap();
     proxy.intercept(|request, _| request.contains("/manifests/").then(|| response(403, &[], b"")));
-    assert_image_is_kept(&cluster, "h1", &tag);
+    assert_is_refused(&cluster, &tag, "--no-resolve-image");
 }
 
 #[test]
@@ -103,19 +122,19 @@ fn an_older_build_replaces_a_newer_one_only_when_the_user_moves_the_tag_back() {
     cluster.init();
     cluster.join("h2", "manager");
     eventually("h2 answers as a manager", || cluster.rconctl("h2").line("service ls"));
-    let (h1, deploy, force) = (cluster.rconctl("h1"), stack(&cluster, IMAGE), "service update -d --force shop_app");
+    let (h1, deploy) = (cluster.rconctl("h1"), stack(&cluster, IMAGE));
     cluster.import_image("h2");
     cluster.import_image("h1");
     h1.line(&deploy).unwrap();
     let first = image(&cluster);
-    assert!(!warnings(&cluster, "h1", force).contains("image"));
-    assert_image_is_kept(&cluster, "h2", IMAGE);
+    assert_says(&warnings(&cluster, "h2", &deploy), "another node has a newer build");
+    assert_eq!(image(&cluster), first);
 
     cluster.import_image("h1");
-    assert_says(&warnings(&cluster, "h1", force), "keeps its old image");
+    assert_force_keeps_the_image(&cluster);
     // The prune removes the new build with its tag, which leaves the oldest one, on h2.
     h1.line("image prune -af").unwrap();
-    assert_image_is_kept(&cluster, "h1", IMAGE);
+    assert_is_refused(&cluster, IMAGE, OLDER);
 
     cluster.import_image("h1");
     h1.line(&deploy).unwrap();
@@ -125,42 +144,40 @@ fn an_older_build_replaces_a_newer_one_only_when_the_user_moves_the_tag_back() {
     assert_eq!(image(&cluster), first);
 
     cluster.import_image("h2");
-    for line in [deploy.as_str(), force] {
-        assert_says(&warnings(&cluster, "h1", line), "another node has a newer build");
-    }
+    assert_says(&warnings(&cluster, "h1", &deploy), "another node has a newer build");
+    let newest = image(&cluster);
+    assert_ne!(newest, first);
     cluster.rconctl("h2").line(&deploy).unwrap();
-    assert_ne!(image(&cluster), first);
+    assert_eq!(image(&cluster), newest);
 }
 
 #[test]
-fn dockers_cli_deploys_a_rebuilt_image_or_says_that_it_keeps_the_old_one() {
+fn dockers_cli_deploys_a_rebuilt_image_and_is_refused_an_older_one() {
     let Some(cli) = machine_can().then(|| Client::CurrentCli.find_or_skip()).flatten() else { return };
     let cluster = Cluster::one_manager(2);
     let client = Docker::rcon(&cluster.lab, "h1").with_cli(&cli);
     let docker = |line: &str| client.sh(&format!("docker {line} 2>&1")).unwrap();
+    let refusal = |line: &str| client.sh(&format!("! docker {line} 2>&1")).unwrap();
     let deploy = stack(&cluster, IMAGE);
     cluster.import_image("h2");
     docker(&deploy);
-    cluster.import_image("h1");
-    let warning = docker(&deploy);
-    let remedy = warning.split('`').find(|part| part.starts_with("service update")).expect(&warning);
-    docker(&format!("{remedy} -d shop_app"));
     let first = image(&cluster);
     assert_says(&first, "@sha256:");
 
     cluster.import_image("h1");
-    assert_says(&docker("service update -d --force shop_app"), "keeps its old image");
+    docker(FORCE);
+    assert_eq!(image(&cluster), first);
     docker(&deploy);
     let second = image(&cluster);
     assert!(second.contains('@') && second != first, "{second}");
 
     docker(&format!("rmi {IMAGE}"));
-    assert_says(&docker(&deploy), "keeps the image that it has");
+    assert_says(&refusal(&deploy), OLDER);
     assert_eq!(image(&cluster), second);
 
     docker(&format!("{deploy} --resolve-image never"));
     assert_eq!(image(&cluster), second);
-    assert_says(&docker(&format!("service update -d --image {IMAGE} shop_app")), "keeps the image that it has");
+    assert_says(&refusal(&format!("service update -d --image {IMAGE} shop_app")), OLDER);
     assert_eq!(image(&cluster), second);
 
     // Any other client gets the bare tag that it sends.
@@ -177,7 +194,7 @@ fn dockers_cli_deploys_a_rebuilt_image_or_says_that_it_keeps_the_old_one() {
 }
 
 #[test]
-fn dockers_cli_replaces_an_unpushed_build_by_an_older_image_only_if_the_user_names_its_digest() {
+fn dockers_cli_deploys_the_registrys_image_and_is_refused_after_a_denied_lookup() {
     let Some(cli) = (machine_can() && Registry::is_installed()).then(|| Client::CurrentCli.find_or_skip()).flatten() else { return };
     let cluster = Cluster::one_manager(1);
     let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
@@ -196,24 +213,22 @@ fn dockers_cli_replaces_an_unpushed_build_by_an_older_image_only_if_the_user_nam
     h1.run(&["push", &tag]).unwrap();
     docker(&deploy);
     let pushed = image(&cluster);
-    h1.line(&update(&build())).unwrap();
-    let unpushed = image(&cluster);
-    for line in [&deploy, &update(&tag)] {
-        assert_says(&docker(line), "is older than the service's build");
-        assert_eq!(image(&cluster), unpushed);
+    let unpushed = build();
+    for line in [&deploy, &update(&pushed)] {
+        h1.line(&update(&unpushed)).unwrap();
+        assert_ne!(image(&cluster), pushed);
+        docker(line);
+        assert_eq!(image(&cluster), pushed);
     }
-    docker(&update(&pushed));
-    assert_eq!(image(&cluster), pushed);
     h1.run(&["push", &tag]).unwrap();
     docker(&deploy);
     assert_ne!(image(&cluster), pushed);
 
-    // Tasks may have a login that the client lacks.
     proxy.intercept(|request, _| request.contains("/manifests/").then(|| response(403, &[], b"")));
     let pinned = image(&cluster);
-    for line in [&deploy, &update(&tag)] {
-        docker(&update(&pinned));
-        docker(line);
-        assert_eq!(image(&cluster), tag);
-    }
+    assert_says(&client.sh(&format!("! docker {deploy} 2>&1")).unwrap(), "could not resolve image");
+    assert_eq!(image(&cluster), pinned);
+    // This command looks nothing up, and tasks may have a login that the client lacks.
+    assert_says(&docker(&update(&tag)), "is no longer pinned to a digest");
+    assert_eq!(image(&cluster), tag);
 }

@@ -23,7 +23,7 @@ eventually() {
     done
 }
 
-deploy() { h1 stack deploy --quiet --detach=false -c "$PWD/compose.yaml" "$@" app; }
+deploy() { h1 stack deploy --quiet -c "$PWD/compose.yaml" "$@" app; }
 tasks() { h1 service ps --quiet app_web | sort | xargs; }
 nodes() { h1 service ps --format '{{.Node}}' "$1"; }
 # The distinct answers of the route at an address.

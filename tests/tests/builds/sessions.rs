@@ -93,7 +93,7 @@ fn a_deploy_builds_a_base_first_and_a_service_context_is_the_image_that_the_serv
     let compose = r#"services:
   a: {image: localhost/a, build: {context: empty, dockerfile_inline: "FROM localhost/z"}, deploy: {replicas: 0}}
   b: {build: {context: empty, dockerfile_inline: "FROM z", additional_contexts: {z: "service:z"}}, deploy: {replicas: 0}}
-  z: {image: localhost/z, build: {context: empty, dockerfile_inline: "FROM busybox\nLABEL v=new"}, deploy: {replicas: 0}}"#;
+  z: {image: localhost/z, pull_policy: always, build: {context: empty, dockerfile_inline: "FROM busybox\nLABEL v=new"}, deploy: {replicas: 0}}"#;
     let Some(cluster) = start(&[("compose.yaml", compose), ("empty/.dockerignore", "")]) else { return };
     cluster.init();
     for (flags, image) in [("--build", "localhost/a"), ("--resolve-image changed", "shop_b")] {

@@ -6,7 +6,7 @@ use rcon_tests::{Cluster, Laptop};
 
 /// A deploy with two builds, on a starved machine.
 const DEADLINE: Duration = Duration::from_secs(200);
-const DEPLOY: &str = "RCON_HOST=ssh://gateway TOKEN=hunter2 rconctl stack deploy --build-node h2 --detach=false -c compose.yaml shop";
+const DEPLOY: &str = "RCON_HOST=ssh://gateway TOKEN=hunter2 rconctl stack deploy --build-node h2 -c compose.yaml shop";
 
 /// `web` starts from the image of `base`, which is built before it, and `worker` runs the image of `web`.
 const COMPOSE: &str = r#"

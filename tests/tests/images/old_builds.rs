@@ -57,17 +57,17 @@ fn deploys_fill_no_disk_and_leave_the_rollback_and_the_builds_by_hand() {
 
     // Even the build cache alone would not fit.
     let deploy = |release: usize| {
-        let bundle = format!("(echo {release}; head -c 12000000 /dev/urandom) >bundle");
+        let bundle = format!("(echo {release}; head -c 6000000 /dev/urandom) >bundle");
         let id = "rconctl image inspect -f {{.Id}} shop_web";
         in_project(&cluster, &format!("{bundle}; rconctl stack deploy -q -c compose.yaml shop >&2; {id}"))
     };
-    let releases: Vec<String> = (0..24).map(deploy).collect();
+    let releases: Vec<String> = (0..48).map(deploy).collect();
     for host in ["h1", "h2"] {
         // The last deploy released an image after its own had arrived.
         cluster.import_image(host);
-        eventually(&format!("{host} has only the last two releases"), || {
+        eventually(&format!("{host} has only the last ten releases"), || {
             let left = present(&cluster, host, &releases);
-            ensure!(left == releases[22..], "{left:?}");
+            ensure!(left == releases[38..], "{left:?}");
             Ok(())
         });
     }
@@ -76,7 +76,7 @@ fn deploys_fill_no_disk_and_leave_the_rollback_and_the_builds_by_hand() {
     h1.line("stack rollback shop").unwrap();
     h1.line("service scale -d shop_web=2").unwrap();
     for task in h1.wait_for_tasks("shop_web", 2) {
-        assert_eq!(h1.run(&["service", "exec", &task.name, "head", "-n1", "/bundle"]).unwrap(), "22");
+        assert_eq!(h1.run(&["service", "exec", &task.name, "head", "-n1", "/bundle"]).unwrap(), "46");
     }
 }
 
