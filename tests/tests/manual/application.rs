@@ -38,8 +38,6 @@ fn an_application_goes_from_one_server_through_a_bad_deploy_and_ci_to_three_host
 
     let curl = format!("curl --noproxy '*' --cacert {} -", pebble.root_file().display());
     let execute = |machine: &str, line: &str| {
-        // The reader has a terminal, at which a deploy waits without the flag.
-        let line = line.replace("stack deploy -c", "stack deploy --detach=false -c");
         let line = line.replace("--acme-email ops@example.org", &pebble.flags()).replace("curl -", &curl);
         let environment = if machine == "runner" { RUNNER_ENVIRONMENT } else { "" };
         laptop.run_within(&format!("cd app || exit; {environment} {line}"), script::DEADLINE)

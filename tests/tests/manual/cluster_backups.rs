@@ -28,7 +28,7 @@ fn the_shop_runs_again_after_the_only_managers_disk_is_gone() {
 
     // The only backup that anybody asks for predates the shop.
     follow(turn_on);
-    script::shell(&cluster, "h1", "rconctl stack deploy --resolve-image never -c compose.yaml --detach=false shop").unwrap();
+    script::shell(&cluster, "h1", "rconctl stack deploy --resolve-image never -c compose.yaml shop").unwrap();
     order("tea", 1);
     wait_for_backup_of_now(&cluster);
     replace_disk(&cluster, "h1");
@@ -36,7 +36,7 @@ fn the_shop_runs_again_after_the_only_managers_disk_is_gone() {
     follow(restore);
 
     // A new task needs the restored secret, and the claim on the volume.
-    script::shell(&cluster, "h1", "rconctl service update --no-resolve-image --force --detach=false shop_db").unwrap();
+    script::shell(&cluster, "h1", "rconctl service update --no-resolve-image --force shop_db").unwrap();
     order("milk", 2);
     assert_eq!(
         cluster.rconctl("h1").line("service exec shop_db.1 psql -U shop -Atc 'SELECT item FROM orders ORDER BY 1'").unwrap(),
