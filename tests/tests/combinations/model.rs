@@ -174,21 +174,18 @@ impl Model {
         expected.fails |= spec.task.crashes;
         let good = old.serving().clone();
         let service = match (spec.task.crashes, spec.rolls_back) {
-            (true, true) => self.after_automatic_rollback(&good, &spec, front_end),
+            (true, true) => Self::after_automatic_rollback(&good, &spec),
             (true, false) => Service { spec, previous: Previous::Spec(good.clone()), paused_from: Some(good) },
             (false, _) => Service { spec, previous: Previous::Spec(good), paused_from: None },
         };
         self.services.insert(stack, service);
     }
 
-    /// The service keeps an encrypted network of the `failed` specification. The rollback of a deploy uses the current external secret.
-    fn after_automatic_rollback(&self, good: &Spec, failed: &Spec, front_end: FrontEnd) -> Service {
+    /// The service keeps an encrypted network of the `failed` specification.
+    fn after_automatic_rollback(good: &Spec, failed: &Spec) -> Service {
         let mut spec = good.clone();
         if failed.task.leaves_encryption(&good.task) {
             (spec.task.networks, spec.task.alias) = (failed.task.networks.clone(), failed.task.alias);
-        }
-        if front_end == FrontEnd::Compose {
-            spec.task.secret = spec.task.secret.map(|_| self.secret);
         }
         let previous = if spec == *good { Previous::None } else { Previous::Unspecified };
         Service { spec, previous, paused_from: None }

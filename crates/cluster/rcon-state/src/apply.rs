@@ -32,8 +32,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use rcon_proto::{Message, v1};
 use rcon_types::ServiceId;
 
+pub use self::login::image_of;
 pub use self::release::ReleaseRefusal;
-pub(crate) use self::{login::image_of, service::check_identity, stack::trim_releases};
+pub(crate) use self::{service::check_identity, stack::trim_releases};
 use crate::{
     ApplyError, Dirty, ObjectKey, State, TxnId,
     error::Refusal,

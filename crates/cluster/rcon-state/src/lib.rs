@@ -31,7 +31,7 @@ mod validate;
 mod volumes;
 mod workloads;
 
-pub use apply::{Outcome, ReleaseRefusal};
+pub use apply::{Outcome, ReleaseRefusal, image_of};
 pub use dirty::Dirty;
 pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};

@@ -91,6 +91,8 @@ pub const MAX_SECRET_BYTES: usize = 256 << 20;
 pub const MAX_INVENTORY_CHANGES: usize = 2_048;
 /// The releases of a stack that are kept, with the current one.
 pub const KEPT_RELEASES: usize = 10;
+/// The removed stacks whose last release number and time of removal are kept.
+pub const KEPT_REMOVALS: usize = 1_000;
 /// An update of a service joins a release of such updates that has changed less than this many milliseconds ago.
 pub const RELEASE_JOIN_MS: u64 = 10_000;
 /// The largest encoded change of a release, in bytes.

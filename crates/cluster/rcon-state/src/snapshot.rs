@@ -121,6 +121,7 @@ impl State {
             alerting: self.alerting().cloned(),
             saved_stacks: self.workloads.saved_stacks.values().map(|saved| saved.as_ref().clone()).collect(),
             stacks: self.stacks().cloned().collect(),
+            removed_stacks: self.workloads.removed_stacks.values().cloned().collect(),
             staged_releases: self.workloads.staged.values().map(|staged| staged.as_ref().clone()).collect(),
         }
     }
@@ -243,6 +244,7 @@ impl State {
         workloads.alerting = snapshot.alerting.map(Arc::new);
         workloads.saved_stacks = snapshot.saved_stacks.into_iter().map(|saved| (saved.name.clone(), Arc::new(saved))).collect();
         workloads.stacks = snapshot.stacks.into_iter().map(|stack| (stack.name.clone(), Arc::new(stack))).collect();
+        workloads.removed_stacks = snapshot.removed_stacks.into_iter().map(|removed| (removed.name.clone(), removed)).collect();
         workloads.staged = snapshot.staged_releases.into_iter().map(|staged| (staged.upload_id.clone(), Arc::new(staged))).collect();
         Ok(state)
     }

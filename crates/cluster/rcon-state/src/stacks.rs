@@ -46,6 +46,19 @@ impl State {
         self.workloads.stacks.values().map(Arc::as_ref)
     }
 
+    /// The number of the current release of a stack, or of its last one if it was removed; otherwise 0.
+    #[must_use]
+    pub fn last_release_number(&self, stack: &str) -> u64 {
+        let current = self.stack(stack).and_then(|stack| stack.releases.first()).map(|release| release.number);
+        current.or_else(|| self.workloads.removed_stacks.get(stack).map(|removed| removed.release)).unwrap_or(0)
+    }
+
+    /// Whether a stack of this name was removed after a ticket was given out. Never for 0, which is no ticket.
+    #[must_use]
+    pub fn is_removed_since(&self, stack: &str, ticket: u64) -> bool {
+        ticket != 0 && self.workloads.removed_stacks.get(stack).is_some_and(|removed| removed.ticket > ticket)
+    }
+
     /// The specifications in the earlier releases of all stacks.
     pub fn saved_specs(&self) -> impl Iterator<Item = &v1::ServiceSpec> {
         let unmigrated = self.workloads.saved_stacks.values().flat_map(|saved| &saved.services);
@@ -63,20 +76,24 @@ impl State {
     /// The steps from a stack's services to those of an earlier release, removals first.
     #[must_use]
     pub fn release_steps<'a>(&'a self, stack: &str, release: &'a v1::Release) -> Vec<RollbackStep<'a>> {
-        self.steps_to(stack, &release.services)
+        self.steps_to(stack, &release.services, false)
     }
 
-    /// A task of a job that may start or has started on a node that is not down, and has not ended. A retry does not count once the job's
-    /// verdict is that it has failed.
+    /// The same for an automatic rollback. It returns to what has served, so it keeps the saved versions of external secrets while
+    /// those are stored.
+    #[must_use]
+    pub fn automatic_steps<'a>(&'a self, stack: &str, release: &'a v1::Release) -> Vec<RollbackStep<'a>> {
+        self.steps_to(stack, &release.services, true)
+    }
+
+    /// A task of a job that may start or has started on a node that is not down, and has not ended. A retry counts once its delay is over.
     #[must_use]
     pub fn running_job(&self, id: ServiceId) -> Option<&v1::Task> {
-        let job = self.service(id).filter(|service| service.spec.as_ref().is_some_and(|spec| spec.mode().is_job()))?;
-        let has_failed = job.verdict.as_ref().is_some_and(|verdict| verdict.state() == v1::VerdictState::Failed);
+        self.service(id)?.spec.as_ref().filter(|spec| spec.mode().is_job())?;
         self.tasks_of_service(id).map(|(_, task)| task).find(|task| {
             let is_up = task.node().and_then(|node| self.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down);
             let may_run = task.state() >= TaskState::Starting || (task.desired_state() >= TaskState::Running && !task.is_meant_to_stop());
-            let is_retry = task.origin.as_ref().is_some_and(|origin| origin.cause() == v1::TaskCause::Restart);
-            task.is_active() && is_up && may_run && !(has_failed && is_retry)
+            task.is_active() && is_up && may_run
         })
     }
 
@@ -86,7 +103,7 @@ impl State {
         ids.filter_map(|(_, id)| Some((*id, self.service(*id)?)))
     }
 
-    pub(crate) fn steps_to<'a>(&'a self, stack: &str, saved: &'a [v1::SavedService]) -> Vec<RollbackStep<'a>> {
+    pub(crate) fn steps_to<'a>(&'a self, stack: &str, saved: &'a [v1::SavedService], keeps_external: bool) -> Vec<RollbackStep<'a>> {
         let mut members: BTreeMap<&str, &v1::Service> = self
             .members(stack)
             .filter(|(_, service)| !service.is_draining())
@@ -96,7 +113,7 @@ impl State {
         for (spec, login) in saved.iter().filter_map(|service| Some((service.spec.as_ref()?, service.login.as_ref()))) {
             let current = members.remove(spec.name.as_str());
             let current_spec = current.and_then(|service| service.spec.as_ref());
-            let target = self.rollback_target(spec, current_spec);
+            let target = self.rollback_target(spec, current_spec, keeps_external);
             if current_spec != Some(&target) || current.is_some_and(|service| service.is_retiring || is_rolling_back_automatically(service))
             {
                 steps.push(RollbackStep { name: &spec.name, current, target: Some(target), login });
@@ -115,13 +132,13 @@ impl State {
     }
 
     /// The saved specification, but for what no deploy decides: the versions of external secrets, and the counter of forced updates.
-    fn rollback_target(&self, saved: &v1::ServiceSpec, current: Option<&v1::ServiceSpec>) -> v1::ServiceSpec {
+    fn rollback_target(&self, saved: &v1::ServiceSpec, current: Option<&v1::ServiceSpec>, keeps_external: bool) -> v1::ServiceSpec {
         let mut target = saved.clone();
         let Some(task) = &mut target.task else { return target };
         for used in &mut task.secrets {
             let Some((id, secret)) = self.secret_by_name(used.kind(), &used.name) else { continue };
             let is_stored = used.id() == Some(id) && self.secret_data(id, used.data_version).is_some();
-            if !is_stored || secret.labels.get(STACK_LABEL) != saved.labels.get(STACK_LABEL) {
+            if !is_stored || (!keeps_external && secret.labels.get(STACK_LABEL) != saved.labels.get(STACK_LABEL)) {
                 (used.secret_id, used.data_version) = (secret.id.clone(), secret.data_version);
             }
         }

@@ -88,6 +88,7 @@ pub(crate) struct Workloads {
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: Logins,
     pub(crate) stacks: OrdMap<String, Arc<v1::Stack>>,
+    pub(crate) removed_stacks: OrdMap<String, v1::RemovedStack>,
     /// By the id of the upload.
     pub(crate) staged: OrdMap<Bytes, Arc<v1::StagedRelease>>,
     /// Only a state that awaits its migration has any.

@@ -7,7 +7,7 @@ use rcon_proto::{
     convert,
     v1::{self, ServiceChange, op::Op},
 };
-use rcon_state::{ObjectKey, State, limits::MAX_OPERATIONS};
+use rcon_state::{ObjectKey, State, image_of, limits::MAX_OPERATIONS};
 use rcon_types::{Failure, FailureKind, ServiceId, registry::ImageParts};
 
 use super::{
@@ -49,7 +49,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
     let v1::UpdateServiceRequest { service: reference, spec_version, spec, login, skip_unchanged, image, lookup_login, unprotect } =
         request;
     let decide = |state: &State, asked: &v1::ServiceSpec| -> Result<Option<Change>, Failure> {
-        let (id, service) = changeable(state, &reference)?;
+        let (id, service) = state.service_by_reference(&reference)?;
         version::require("service", spec_version, service.spec_version)?;
         let mut spec = normalise(state, asked.clone())?;
         // A client that passes the stored JSON through while it changes other fields has made it outdated.
@@ -57,7 +57,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
             spec.docker_spec.clear();
         }
         let login = login_op(state, id, Some(&spec), login.as_ref());
-        if skip_unchanged && service.spec.as_ref() == Some(&spec) {
+        if skip_unchanged && !service.is_retiring && service.spec.as_ref() == Some(&spec) {
             return Ok(login.map(|op| Change::new(vec![op])));
         }
         if force_update(Some(&spec)) <= force_update(service.spec.as_ref()) {
@@ -76,7 +76,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
 pub(super) async fn roll_back(shared: &Shared, request: v1::ServiceChangeRequest) -> Result<v1::ServiceView, Failure> {
     let reference = &request.service;
     change(shared, reference, ServiceChange::Rollback, |state| {
-        let (id, service) = changeable(state, reference)?;
+        let (id, service) = state.service_by_reference(reference)?;
         let spec = service.previous_spec.as_ref().ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, format!("service `{reference}` has no previous specification"))
                 .hint("it was never updated, or its last update was rolled back automatically")
@@ -91,7 +91,7 @@ pub(super) async fn roll_back(shared: &Shared, request: v1::ServiceChangeRequest
 
 pub(super) async fn rebalance(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
     change(shared, reference, ServiceChange::Rebalance, |state| {
-        let (_, service) = changeable(state, reference)?;
+        let (_, service) = state.service_by_reference(reference)?;
         let spec = service.spec.as_ref().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).ok_or_else(|| {
             Failure::new(
                 FailureKind::FailedPrecondition,
@@ -160,16 +160,6 @@ async fn change(
     with_warnings(&shared.replica.state(), before.spec.as_ref(), id)
 }
 
-fn changeable<'a>(state: &'a State, reference: &str) -> Result<(ServiceId, &'a v1::Service), Failure> {
-    let (id, service) = state.service_by_reference(reference)?;
-    if service.is_retiring {
-        let message =
-            format!("service `{reference}` was removed by a release, and stays only until its routes have passed to another service");
-        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("deploy its stack with it again to bring it back"));
-    }
-    Ok((id, service))
-}
-
 /// Refuses a specification that would replace the running task of an unscheduled job.
 fn spare_running_job(state: &State, id: ServiceId, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     let old = state.service(id).and_then(|service| service.spec.as_ref()).filter(|old| old.runs_once());
@@ -202,7 +192,7 @@ fn update_op(service: &v1::Service, spec: &v1::ServiceSpec, kind: ServiceChange)
 }
 
 /// Applies the rules to operations that change services from the first to the second of each pair in `specs`. The result is a conflict
-/// if a secret, or a service whose routes the rules have relied on, changes in between.
+/// if a secret, a scheduled job, or a service whose routes the rules have relied on, changes in between.
 fn checked(
     state: &State,
     ops: Vec<Op>,
@@ -210,6 +200,7 @@ fn checked(
     unprotect: &[String],
 ) -> Result<Change, Failure> {
     let mut relies_on: Vec<ObjectKey> = specs.iter().filter_map(|&(_, new)| new).flat_map(secret_keys).collect();
+    relies_on.extend(specs.iter().filter_map(|&(old, _)| scheduled_job_key(state, &old?.name)));
     if specs.iter().any(|&(old, new)| protection::is_involved(old, new)) {
         let mut preview = Preview::of(state);
         ops.iter().try_for_each(|op| preview.apply(op.clone()))?;
@@ -230,14 +221,38 @@ pub(crate) fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id:
 /// The operation that stores a login for the image of `spec`, unless it is stored already or is for another registry. It must follow the
 /// operation that stores `spec`.
 pub(crate) fn login_op(state: &State, id: ServiceId, spec: Option<&v1::ServiceSpec>, login: Option<&v1::RegistryLogin>) -> Option<Op> {
-    let image = &spec?.task.as_ref()?.container.as_ref()?.image;
+    let image = image_of(spec?.task.as_ref())?;
     let parts = ImageParts::of(image);
     let login = login.filter(|login| login.host == parts.host)?.clone();
     let login = v1::RegistryLogin { service_id: convert::id_bytes(id), repository: parts.repository.to_owned(), ..login };
     (state.service_login(id, image) != Some(&login)).then_some(Op::PutRegistryLogin(login))
 }
 
+/// If a run of such a job begins in between, a status that was computed before would end it and start it again.
+pub(crate) fn scheduled_job_key(state: &State, name: &str) -> Option<ObjectKey> {
+    let id = state.service_by_name(name)?;
+    (!state.service(id)?.spec.as_ref()?.schedule.is_empty()).then_some(ObjectKey::Service(id))
+}
+
 /// If one of these gets a new version in between, the specification has to be pinned again.
 fn secret_keys(spec: &v1::ServiceSpec) -> Vec<ObjectKey> {
     spec.secrets().iter().filter_map(v1::SecretReference::id).map(ObjectKey::Secret).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_proto::v1;
+    use rcon_state::ObjectKey;
+
+    use crate::fixture::{Fixture, service_spec};
+
+    #[test]
+    fn the_change_of_a_scheduled_job_conflicts_with_the_start_of_a_run() {
+        let mode = v1::ServiceMode::ReplicatedJob.into();
+        let (mut fixture, job) =
+            (Fixture::new(), v1::ServiceSpec { mode, schedule: "@daily".to_owned(), ..service_spec("job", &[], None) });
+        let id = fixture.create_service(job.clone());
+        let change = super::checked(&fixture.state, Vec::new(), &[(Some(&job), Some(&job))], &[]).unwrap();
+        assert!(change.relies_on.contains(&ObjectKey::Service(id)));
+    }
 }

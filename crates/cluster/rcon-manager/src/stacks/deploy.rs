@@ -7,7 +7,7 @@ use rcon_proto::{
     services::STACK_LABEL,
     v1::{self, ObjectKind, ServiceChange, UpdateState, VerdictState},
 };
-use rcon_state::State;
+use rcon_state::{State, image_of};
 use rcon_types::{Failure, FailureKind, registry::registry_host};
 
 use super::{
@@ -93,7 +93,10 @@ pub(super) fn plan(state: &State, desired: &Desired, now_ms: u64) -> Result<Plan
         }
     }
     let blanked = blanked_variables(state, &plan, &request.unset_variables);
-    if plan.is_unchanged() && current.is_some_and(|release| release.orphans == orphans) {
+    // The failure that an automatic rollback follows is reported until the next release.
+    if plan.is_unchanged()
+        && current.is_some_and(|release| release.orphans == orphans && release.kind() != v1::ReleaseKind::AutomaticRollback)
+    {
         plan.change.variables = plan.change.release.take().and_then(|release| release.variables);
     }
     if !lacks_objects && let Some(after) = plan.check(&before, &options.unprotect)? {
@@ -151,7 +154,7 @@ fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, position: usi
         (true, true) => "runs again",
         (true, false) => "resumes its update",
     };
-    let host = registry_host(spec.task.as_ref().and_then(|task| task.container.as_ref()).map_or("", |container| &container.image));
+    let host = registry_host(image_of(spec.task.as_ref()).unwrap_or_default());
     let login = desired.request.logins.iter().find(|login| desired.request.stores_logins && login.host == host);
     plan.put_service(state, spec, status, login)?;
     if let Some(planned) = plan.objects.last_mut() {

@@ -1,6 +1,9 @@
 //! The running jobs that a release has to wait for. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rcon_proto::v1::{self, VerdictState};
 use rcon_rules::text::printable;
@@ -8,6 +11,7 @@ use rcon_state::State;
 use rcon_types::ServiceId;
 
 use super::plan::Plan;
+use crate::limits::{JOB_RETRY_WAIT, JOB_RUN_WAIT};
 
 #[derive(Debug)]
 pub(super) struct RunningJob {
@@ -16,9 +20,15 @@ pub(super) struct RunningJob {
     pub label: String,
     /// Whether the release would end the run.
     pub is_ended: bool,
-    /// Such a job has no deadline.
-    pub is_scheduled: bool,
-    pub has_failed: bool,
+    /// How long a release waits for it. Absent until the job has a verdict, which its deadline brings about.
+    pub max_wait: Option<Duration>,
+}
+
+impl RunningJob {
+    /// For `DeployUpdate.waiting`, which clients print after "Waiting for".
+    pub fn waiting(&self) -> String {
+        format!("{}, which is still running", self.label)
+    }
 }
 
 /// The unscheduled jobs of the stack if any service changes, and the scheduled ones whose run would end.
@@ -31,11 +41,16 @@ pub(super) fn blocking(state: &State, plan: &Plan) -> Vec<RunningJob> {
     let written: BTreeMap<_, _> = plan.change.services.iter().map(|write| (&write.service_id, iteration(&write.status))).collect();
     let mut jobs = Vec::new();
     for (name, (id, service)) in state.services_of_stack(&plan.stack) {
-        let Some(spec) = service.spec.as_ref().filter(|spec| spec.mode().is_job() && state.running_job(id).is_some()) else { continue };
+        let Some((spec, task)) = service.spec.as_ref().zip(state.running_job(id)) else { continue };
         let is_ended = removed.contains(&service.id) || written.get(&service.id).is_some_and(|next| *next != iteration(&service.status));
         if is_ended || spec.runs_once() {
-            let has_failed = spec.runs_once() && service.verdict.as_ref().is_some_and(|verdict| verdict.state() == VerdictState::Failed);
-            jobs.push(RunningJob { id, label: label(state, &plan.stack, name), is_ended, is_scheduled: !spec.runs_once(), has_failed });
+            let is_retry = task.origin.as_ref().is_some_and(|origin| origin.cause() == v1::TaskCause::Restart);
+            let max_wait = match service.verdict.as_ref().map_or(VerdictState::Progressing, v1::Verdict::state) {
+                VerdictState::Progressing if spec.runs_once() => None,
+                VerdictState::Failed if spec.runs_once() => Some(if is_retry { JOB_RETRY_WAIT } else { Duration::ZERO }),
+                _ => Some(JOB_RUN_WAIT),
+            };
+            jobs.push(RunningJob { id, label: label(state, &plan.stack, name), is_ended, max_wait });
         }
     }
     jobs

@@ -11,6 +11,7 @@ mod release;
 mod remove;
 mod rollback;
 mod secrets;
+mod staying;
 #[cfg(test)]
 mod tests;
 

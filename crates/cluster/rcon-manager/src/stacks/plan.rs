@@ -13,7 +13,10 @@ use super::networks::Encryption;
 use crate::{
     limits::CHECK_ROUNDS,
     random::{self, RandomError},
-    services::{changes::login_op, rules, views},
+    services::{
+        changes::{login_op, scheduled_job_key},
+        rules, views,
+    },
 };
 
 #[derive(Debug, Default)]
@@ -21,7 +24,7 @@ pub(super) struct Plan {
     pub stack: String,
     pub now_ms: u64,
     pub change: v1::ReleaseChange,
-    /// The services outside the stack on whose routes the rules have relied.
+    /// The scheduled jobs that change, and the services outside the stack on whose routes the rules have relied.
     pub relies_on: Vec<ObjectKey>,
     /// What precedes the commit.
     pub encryptions: Vec<Encryption>,
@@ -146,7 +149,10 @@ impl Plan {
                     let changed = self.services().filter(|planned| planned.action() != ObjectAction::Unchanged);
                     let changed: Vec<&str> = changed.map(|planned| planned.name.as_str()).collect();
                     let Err((name, failure)) = rules::check(before, &after, &changed, unprotect) else {
-                        self.relies_on = neighbours(before, &after, &changed);
+                        let users = self.objects.iter().filter(|planned| planned.kind() == ObjectKind::Service);
+                        let written = users.filter(|planned| planned.action() != ObjectAction::Unchanged);
+                        let jobs = written.filter_map(|planned| scheduled_job_key(before, &planned.name));
+                        self.relies_on = jobs.chain(neighbours(before, &after, &changed)).take(MAX_OPERATIONS).collect();
                         return Ok(Some(after));
                     };
                     broken_rules += 1;

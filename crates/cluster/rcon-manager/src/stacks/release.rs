@@ -16,12 +16,12 @@ use super::{
     deploy::{self, Desired},
     jobs::{self, RunningJob},
     networks::Encryption,
-    plan::{Plan, current_release},
+    plan::Plan,
     rollback,
 };
 use crate::{
     images,
-    limits::{BYTES_PER_TXN, FOLLOWED, FOLLOWED_LOOK, RELEASE_RETRIES, SCHEDULED_RUN_WAIT, STALE_PLAN},
+    limits::{BYTES_PER_TXN, FOLLOWED, FOLLOWED_LOOK, RELEASE_RETRIES, STALE_PLAN},
     random::{self, RandomError},
     replica::Change,
     services::views::off_runtime,
@@ -75,17 +75,19 @@ pub(crate) async fn fail(shared: &Shared, stack: &str, version: u64, mut verdict
         let stack = read.stack(&name).filter(|stack| stack.version == version)?;
         Some(rollback::after_failure(&read, stack, rcon_clock::now_ms()))
     };
-    let Some((change, notes)) = off_runtime(plan).await? else { return Ok(()) };
+    let Some((plan, notes)) = off_runtime(plan).await? else { return Ok(()) };
     verdict.notes.extend(notes);
-    let op = match change {
-        Some(change) => {
+    let change = match plan {
+        Some(Plan { change, relies_on, .. }) => {
             tracing::warn!(stack, reason = verdict.reason, "a release has failed; rolling back");
             let change = v1::ReleaseChange { replaced_verdict: Some(verdict), ..change };
-            Op::CommitRelease(stage(shared, &state, stack, &change).await?)
+            Change { ops: vec![Op::CommitRelease(stage(shared, &state, stack, &change).await?)], relies_on }
         }
-        None => Op::SetReleaseVerdict(v1::SetReleaseVerdict { stack: stack.to_owned(), version, verdict: Some(verdict) }),
+        None => {
+            Change::new(vec![Op::SetReleaseVerdict(v1::SetReleaseVerdict { stack: stack.to_owned(), version, verdict: Some(verdict) })])
+        }
     };
-    shared.replica.propose(Change::new(vec![op]), &state).await.map(drop)
+    shared.replica.propose(change, &state).await.map(drop)
 }
 
 async fn next_batch(stream: &mut Streaming<v1::DeployRequest>) -> Result<v1::DeployRequest, Failure> {
@@ -164,6 +166,10 @@ pub(super) fn check_ticket(state: &State, options: &v1::ReleaseOptions) -> Resul
     if options.ticket > state.revision().0 {
         return Err(Failure::new(FailureKind::InvalidArgument, "this cluster has not given out that ticket").hint("deploy again"));
     }
+    if state.is_removed_since(&options.stack, options.ticket) {
+        let message = format!("superseded: stack `{}` was removed after this command began", options.stack);
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("deploy it again to bring it back"));
+    }
     let Some(stack) = state.stack(&options.stack).filter(|stack| options.ticket != 0 && stack.ticket >= options.ticket) else {
         return Ok(None);
     };
@@ -178,12 +184,12 @@ pub(super) fn check_ticket(state: &State, options: &v1::ReleaseOptions) -> Resul
 
 /// Returns when it is time to plan again.
 async fn wait(call: &Call, jobs: &[RunningJob], started: Instant) -> Result<(), Failure> {
-    if let Some(job) = jobs.iter().find(|job| job.has_failed || (job.is_scheduled && started.elapsed() > SCHEDULED_RUN_WAIT)) {
+    if let Some(job) = jobs.iter().find(|job| job.max_wait.is_some_and(|limit| started.elapsed() >= limit)) {
         let failure = Failure::new(FailureKind::FailedPrecondition, format!("{} has not ended in time, and is still running", job.label));
         return Err(failure.hint("nothing was changed; try again when it has ended, or add --force, which ends it if it changes"));
     }
     let Some(job) = jobs.first() else { return Ok(()) };
-    call.send(v1::DeployUpdate { waiting: format!("Waiting for {}, which is still running", job.label), ..Default::default() }).await?;
+    call.send(v1::DeployUpdate { waiting: job.waiting(), ..Default::default() }).await?;
     let deadline = Instant::now() + FOLLOWED;
     while call.shared.replica.state().running_job(job.id).is_some() && Instant::now() < deadline {
         sleep(FOLLOWED_LOOK).await;
@@ -239,7 +245,7 @@ fn dry_run(plan: Plan, jobs: &[RunningJob], force: bool) -> v1::DeployUpdate {
 fn committed(before: &State, plan: Plan, jobs: &[RunningJob]) -> v1::DeployUpdate {
     let Plan { stack, change, objects, mut warnings, restored, .. } = plan;
     let is_unchanged = change.release.is_none();
-    let release = current_release(before, &stack).map_or(0, |current| current.number) + u64::from(!is_unchanged);
+    let release = before.last_release_number(&stack) + u64::from(!is_unchanged);
     if !is_unchanged {
         tracing::info!(stack, release, "a release was committed");
     }

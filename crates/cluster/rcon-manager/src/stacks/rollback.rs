@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::v1::{self, ObjectAction, ObjectKind, ReleaseKind, RestartCondition, ServiceChange, TaskState};
-use rcon_state::{RollbackStep, State, last_served};
+use rcon_proto::v1::{self, ObjectAction, ObjectKind, ReleaseKind, ServiceChange};
+use rcon_state::{RollbackStep, State, image_of, last_served};
 use rcon_types::{Failure, FailureKind};
 
 use super::{
     deploy::require_own,
     plan::{Plan, object, service},
     secrets::object_kind,
+    staying::{self, repeats_one_off},
 };
 use crate::services::spec::check_runnable;
 
@@ -51,17 +52,19 @@ pub(super) fn plan(state: &State, options: &v1::ReleaseOptions, to: u64, now_ms:
 }
 
 /// The automatic rollback of the current release, if it changes anything, and the notes for the verdict of that release.
-pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (Option<v1::ReleaseChange>, Vec<String>) {
+pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (Option<Plan>, Vec<String>) {
     let failed = stack.releases.first().filter(|current| current.kind() == ReleaseKind::Deploy && !current.has_served);
     let Some((failed, target)) = failed.zip(last_served(stack)) else { return (None, Vec::new()) };
     let (mut plan, mut notes) = (begin(stack, target, ReleaseKind::AutomaticRollback, None, now_ms), Vec::new());
     let specs = target.services.iter().filter_map(|saved| saved.spec.as_ref());
     let owners: BTreeMap<_, _> = specs.flat_map(|spec| spec.routes.iter().map(move |route| (route.key(), spec.name.as_str()))).collect();
-    let kept: BTreeSet<&str> = failed.kept_on_failure.iter().map(String::as_str).collect();
+    let mut steps = state.automatic_steps(&stack.name, target);
     let orphans: BTreeSet<&str> = failed.orphans.iter().map(String::as_str).collect();
-    for mut step in state.release_steps(&stack.name, target).into_iter().filter(|step| !orphans.contains(step.name)) {
+    let staying = staying::reasons(state, failed, target, &steps);
+    steps.retain(|step| !orphans.contains(step.name));
+    for mut step in steps {
         let name = step.name;
-        if let Some(reason) = kept.contains(name).then_some("its file names a `failure_action`").or_else(|| reason_to_stay(state, &step)) {
+        if let Some(reason) = staying.get(name) {
             notes.push(format!("service `{name}` was not rolled back: {reason}"));
             continue;
         }
@@ -76,12 +79,11 @@ pub(super) fn after_failure(state: &State, stack: &v1::Stack, now_ms: u64) -> (O
             plan.refuse(ObjectKind::Service, name, failure);
         }
     }
-    plan.change.ignores_jobs = true;
     let checked = plan.check(state, &[]);
     let refusals = plan.refusals.iter().filter_map(|refused| Some((&refused.name, &refused.failure.as_ref()?.message)));
     notes.extend(refusals.map(|(name, message)| format!("service `{name}` was not rolled back: {message}")));
     match checked {
-        Ok(Some(_)) => return (plan.changes_services().then_some(plan.change), notes),
+        Ok(Some(_)) => return (plan.changes_services().then_some(plan), notes),
         Ok(None) => notes.insert(0, format!("the stack could not return to release {}", target.number)),
         Err(failure) => notes.insert(0, format!("the stack could not return to release {}: {}", target.number, failure.message)),
     }
@@ -136,7 +138,8 @@ fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Fai
     let change = if current.is_some() { ServiceChange::Rollback } else { ServiceChange::Create };
     let mut status = rcon_planner::status_after(current, &spec, change, plan.now_ms);
     // An earlier migration must not run on a later schema unasked.
-    if spec.runs_once() && current.and_then(|current| current.status.as_ref()?.job) != status.job {
+    let skips_run = spec.runs_once() && current.and_then(|current| current.status.as_ref()?.job) != status.job;
+    if skips_run {
         plan.warnings.push(format!("job `{name}` is restored, but does not run; `rconctl service update --force {name}` runs it"));
         let completed =
             current.filter(|old| old.spec.as_ref().is_some_and(v1::ServiceSpec::runs_once) && rcon_planner::view(state, old).converged);
@@ -144,9 +147,13 @@ fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Fai
         status.job = completed.and_then(|old| old.status.as_ref()?.job).or(skipped);
     }
     // A login that the service has is newer than the saved one.
-    let image = spec.task.as_ref().and_then(|task| task.container.as_ref()).map_or("", |container| &container.image);
+    let image = image_of(spec.task.as_ref()).unwrap_or_default();
     let has_login = state.service_by_name(name).is_some_and(|id| state.service_login(id, image).is_some());
-    plan.put_service(state, spec, Some(status), step.login.filter(|_| !has_login))
+    plan.put_service(state, spec, Some(status), step.login.filter(|_| !has_login))?;
+    if skips_run && let Some(planned) = plan.objects.last_mut() {
+        "does not run".clone_into(&mut planned.detail);
+    }
+    Ok(())
 }
 
 /// Adds the secrets and configs of which the services get other versions.
@@ -162,43 +169,4 @@ fn describe_secrets(plan: &mut Plan, state: &State) {
     for (kind, name, old, new) in changes {
         plan.objects.push(v1::PlannedObject { detail: format!("version {old} to {new}"), ..object(kind, &name, ObjectAction::Update) });
     }
-}
-
-fn replaces_tasks(step: &RollbackStep<'_>, old: &v1::ServiceSpec) -> bool {
-    !step.target.as_ref().is_some_and(|spec| spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref()))
-}
-
-/// Why an automatic rollback leaves a service alone.
-fn reason_to_stay(state: &State, step: &RollbackStep<'_>) -> Option<&'static str> {
-    let (current, id) = (step.current?, state.service_by_name(step.name)?);
-    let spec = current.spec.as_ref().filter(|spec| replaces_tasks(step, spec))?;
-    // The states between ASSIGNED and RUNNING are not stored, so a task that may start counts as started.
-    let has_started =
-        |task: &v1::Task| task.assigned_ms != 0 && task.desired_state() > TaskState::Ready && task.state() != TaskState::Rejected;
-    let tasks = || state.tasks_of_service(id).map(|(_, task)| task).filter(|task| rcon_planner::is_current(state, current, task));
-    if state.running_job(id).is_some() && (spec.runs_once() || step.target.is_none()) {
-        Some("the job is still running")
-    } else if spec.runs_once() {
-        let has_completed = rcon_planner::view(state, current).converged && tasks().any(|task| task.state() == TaskState::Complete);
-        has_completed.then_some("the job has completed")
-    } else if spec.has_data() && tasks().any(has_started) {
-        Some("it has data, and a task of its new specification has started")
-    } else {
-        repeats_one_off(state, step).then_some("it has completed, and its earlier specification would run again")
-    }
-}
-
-/// Stacks that were written for Docker often have a service that is not restarted in place of a job.
-fn repeats_one_off(state: &State, step: &RollbackStep<'_>) -> bool {
-    let old = step.current.and_then(|current| current.spec.as_ref());
-    let may_finish = step
-        .target
-        .as_ref()
-        .and_then(|spec| spec.task.as_ref()?.restart)
-        .is_some_and(|restart| restart.condition() != RestartCondition::Any);
-    let tasks = || state.service_by_name(step.name).into_iter().flat_map(|id| state.tasks_of_service(id)).map(|(_, task)| task);
-    may_finish
-        && old.is_some_and(|old| !old.mode().is_job() && replaces_tasks(step, old))
-        && tasks().any(|task| task.state() == TaskState::Complete)
-        && !tasks().any(v1::Task::is_serving)
 }

@@ -1,5 +1,6 @@
 //! Deploys, rollbacks and removals on the real state machine.
 
+mod failures;
 mod objects;
 mod rollbacks;
 mod services;
@@ -13,6 +14,7 @@ use rcon_state::State;
 use super::{
     deploy::{self, Desired},
     plan::{self, Plan},
+    rollback,
 };
 use crate::{
     fixture::{Fixture, service_spec},
@@ -103,6 +105,13 @@ fn serve(fixture: &mut Fixture, request: v1::DeployRequest) {
     names.iter().for_each(|name| judge(fixture, name, VerdictState::Serving));
     let (version, verdict) = (fixture.state.stack("shop").unwrap().version, service(fixture, &names[0]).verdict);
     fixture.apply(vec![Op::SetReleaseVerdict(v1::SetReleaseVerdict { stack: "shop".to_owned(), version, verdict })]);
+}
+
+/// Commits the automatic rollback, and returns its notes.
+fn fail(fixture: &mut Fixture) -> String {
+    let (plan, notes) = rollback::after_failure(&fixture.state, fixture.state.stack("shop").unwrap(), 1);
+    plan.iter().for_each(|plan| _ = commit(fixture, "shop", &plan.change));
+    notes.join("\n")
 }
 
 fn served(request: v1::DeployRequest) -> Fixture {

@@ -69,6 +69,8 @@ impl Transition {
     }
 }
 
-pub(crate) fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
+/// The image of a task.
+#[must_use]
+pub fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
     Some(&task?.container.as_ref()?.image)
 }

@@ -1,5 +1,7 @@
 //! Applies a release: all changes of a stack's services, networks and secrets at once.
 
+use std::collections::BTreeSet;
+
 use rcon_proto::{
     convert,
     secrets::SecretId,
@@ -54,6 +56,9 @@ impl Transition {
             let refusal = Refusal::conflict(format!("a deploy or rollback of stack `{name}` that began later is already stored"));
             return Err(refusal.hint(format!("`rconctl stack history {name}` shows it")).into());
         }
+        if self.state.is_removed_since(name, commit.ticket) {
+            return Err(Refusal::conflict(format!("stack `{name}` was removed after this command began")).hint("deploy it again").into());
+        }
         if commit.version != version {
             return Err(Refusal::modified("stack", name).into());
         }
@@ -67,11 +72,15 @@ impl Transition {
         Ok(())
     }
 
+    /// An automatic rollback is urgent, so only the jobs that it changes hold it up.
     fn check_jobs(&self, stack: &str, change: &v1::ReleaseChange) -> Result<(), Refusal> {
         if change.ignores_jobs || (change.services.is_empty() && change.removed_services.is_empty()) {
             return Ok(());
         }
-        let mut jobs = self.state.members(stack).filter(|(_, service)| service.spec.as_ref().is_some_and(v1::ServiceSpec::runs_once));
+        let is_automatic = change.release.as_ref().is_some_and(|release| release.kind() == v1::ReleaseKind::AutomaticRollback);
+        let written: BTreeSet<_> = change.services.iter().map(|write| &write.service_id).chain(&change.removed_services).collect();
+        let members = self.state.members(stack).filter(|(_, service)| !is_automatic || written.contains(&service.id));
+        let mut jobs = members.filter(|(_, service)| service.spec.as_ref().is_some_and(v1::ServiceSpec::runs_once));
         let Some((_, job)) = jobs.find(|(id, _)| self.state.running_job(*id).is_some()) else { return Ok(()) };
         Err(Refusal::conflict(format!("job `{}` is still running", service_name(job))).hint("wait for it, or end it with --force"))
     }
@@ -112,13 +121,6 @@ impl Transition {
             let verdict = self.verdict(VerdictState::Progressing);
             let id: ServiceId = convert::id("rejudged_services", id)?;
             self.write_verdict(id, Some(verdict));
-            // The user has now asked for the specification that an automatic rollback has restored.
-            if let Some(old) = self.state.service(id).filter(|old| old.change() == ServiceChange::AutomaticRollback).cloned()
-                && let Some(v1::ServiceStatus { update: Some(update), job }) = old.status.clone()
-                && update.state() == v1::UpdateState::RollbackCompleted
-            {
-                self.write_status(id, old, Some(v1::ServiceStatus { update: None, job }));
-            }
         }
         for login in &change.logins {
             let id: ServiceId = convert::id("login.service_id", &login.service_id)?;

@@ -7,7 +7,7 @@ use rcon_proto::v1::{self, ObjectAction, ReleaseKind, VerdictState};
 use super::{Transition, image_of, verdict::is_progressing};
 use crate::{
     ObjectKey, last_served,
-    limits::{KEPT_RELEASES, RELEASE_JOIN_MS},
+    limits::{KEPT_RELEASES, KEPT_REMOVALS, RELEASE_JOIN_MS},
     migrate::Rule,
     stacks::versions,
 };
@@ -35,8 +35,8 @@ impl Transition {
         let (services, progressing) = (self.capture_services(name, |_| false), self.verdict(VerdictState::Progressing));
         let superseded = self.verdict(VerdictState::Superseded);
         (release.time_ms, release.updated_ms) = (self.time_ms, self.time_ms);
+        let number = self.state.last_release_number(name) + 1;
         let stack = self.edit_stack(name);
-        let number = stack.releases.first().map_or(0, |current| current.number) + 1;
         if let Some(replaced) = stack.releases.first_mut() {
             replaced.services = services;
             if replaced_verdict.is_some() {
@@ -54,20 +54,32 @@ impl Transition {
         }
     }
 
-    /// A stack, with a new version. It is created if it does not exist.
+    /// [`Self::write_stack`], which also marks all its services as changed.
     pub(crate) fn edit_stack(&mut self, name: &str) -> &mut v1::Stack {
         // Marking them again would make a transaction that changes all of its services quadratic.
         if self.state.stack(name).is_none_or(|stack| stack.version != self.index) {
             self.dirty.keys.extend(self.state.members(name).map(|(id, _)| ObjectKey::Service(id)));
         }
+        self.write_stack(name)
+    }
+
+    /// A stack, with a new version. It is created if it does not exist.
+    fn write_stack(&mut self, name: &str) -> &mut v1::Stack {
         let stack = Arc::make_mut(self.state.workloads.stacks.entry(name.to_owned()).or_default());
         (stack.name, stack.version) = (name.to_owned(), self.index);
         stack
     }
 
+    /// Its number stays, so that no client takes the verdict of a later release for that of its own.
     pub(super) fn forget_stack(&mut self, name: &str) {
-        if let Some(stack) = self.state.workloads.stacks.remove(name) {
-            stack.releases.iter().for_each(|release| self.release_secrets_of(&release.services));
+        let release = self.state.last_release_number(name);
+        let Some(stack) = self.state.workloads.stacks.remove(name) else { return };
+        stack.releases.iter().for_each(|release| self.release_secrets_of(&release.services));
+        let removed = &mut self.state.workloads.removed_stacks;
+        removed.insert(name.to_owned(), v1::RemovedStack { name: name.to_owned(), release, ticket: self.index });
+        if removed.len() > KEPT_REMOVALS {
+            let oldest = removed.values().min_by_key(|stack| stack.ticket).map(|stack| stack.name.clone()).unwrap_or_default();
+            removed.remove(&oldest);
         }
     }
 
@@ -76,7 +88,7 @@ impl Transition {
         let services = self.state.services_of_stack(stack).into_values().map(|(id, service)| {
             let spec = if has_failed(service) { service.previous_spec.clone() } else { service.spec.clone() };
             let login = spec.as_ref().and_then(|spec| self.state.workloads.logins.own(id, image_of(spec.task.as_ref())?)).cloned();
-            v1::SavedService { spec, login }
+            v1::SavedService::new(spec, login)
         });
         services.collect()
     }
@@ -97,7 +109,8 @@ impl Transition {
             self.open_release(stack, v1::Release { kind: ReleaseKind::Update.into(), orphans, ..Default::default() }, None);
         }
         let (time_ms, verdict) = (self.time_ms, self.verdict(VerdictState::Progressing));
-        let Some(release) = self.edit_stack(stack).releases.first_mut() else { return };
+        // Only the changed service is marked, since a client may write a thousand one by one.
+        let Some(release) = self.write_stack(stack).releases.first_mut() else { return };
         (release.updated_ms, release.verdict, release.has_served) = (time_ms, Some(verdict), false);
         release.orphans.retain(|orphan| orphan != service);
         list_change(release, service, action);

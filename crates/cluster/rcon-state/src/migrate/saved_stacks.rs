@@ -61,7 +61,7 @@ impl Transition {
         let before = self.state.clone();
         let saved = before.workloads.saved_stacks.get(&restore.stack).filter(|saved| saved.version == restore.version);
         let saved = saved.ok_or_else(|| Refusal::modified("stack", &restore.stack))?;
-        let mut steps = before.steps_to(&restore.stack, &saved.services);
+        let mut steps = before.steps_to(&restore.stack, &saved.services, false);
         // A service that no saved deploy has added stays.
         steps.retain(|step| step.target.is_some() || saved.deployed.iter().any(|deployed| deployed == step.name));
         let is_as_read = steps.iter().zip(&restore.services).all(|(step, read)| {

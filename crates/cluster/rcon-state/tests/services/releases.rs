@@ -178,7 +178,7 @@ fn an_earlier_ticket_or_a_stale_version_is_a_conflict() {
 }
 
 #[test]
-fn a_running_job_holds_up_a_release_unless_it_only_retries_after_its_failure() {
+fn a_running_job_holds_up_a_release_also_if_it_retries_after_its_failure() {
     let mut world = world();
     let job = v1::ServiceSpec { mode: v1::ServiceMode::ReplicatedJob.into(), ..member(1, "v1") };
     let is_running = |world: &World| world.state.running_job(ServiceId::from_bytes([1; 16])).is_some();
@@ -201,6 +201,11 @@ fn a_running_job_holds_up_a_release_unless_it_only_retries_after_its_failure() {
     world.run([Op::CreateTask(v1::Task { origin, ..task }), assign(11, 2)]);
     assert!(is_running(&world));
     world.run([world.judge(1, VerdictState::Failed)]);
+    assert!(is_running(&world));
+    world.run([report(11, 2, TaskState::Failed)]);
+
+    let Op::CreateTask(task) = world.new_task(12, 1) else { unreachable!() };
+    world.run([Op::CreateTask(v1::Task { desired_state: TaskState::Ready.into(), ..task }), assign(12, 2)]);
     world.run([world.commit(world.deploy([member(2, "v2")]))]);
 }
 
@@ -310,4 +315,19 @@ fn a_removed_stack_leaves_nothing() {
     world.run([world.commit(v1::ReleaseChange { removes_stack: true, removed_services, removed_secrets, ..Default::default() })]);
     let left = world.state.snapshot();
     assert!(left.stacks.is_empty() && left.services.is_empty() && left.secrets.is_empty() && left.secret_data.is_empty());
+}
+
+#[test]
+fn after_a_removal_the_numbers_continue_and_earlier_tickets_are_refused() {
+    let mut world = world();
+    let ticketed =
+        |world: &World, ticket| Op::CommitRelease(v1::CommitRelease { ticket, ..world.request(&world.deploy([member(2, "v1")])) });
+    world.run([world.commit(world.deploy([member(1, "v1")]))]);
+    let ticket = world.state.revision().0;
+    world.run([world.commit(v1::ReleaseChange { removes_stack: true, removed_services: vec![id(1)], ..Default::default() })]);
+    world.state = rcon_state::State::from_snapshot(world.state.snapshot()).unwrap();
+    assert!(world.refuse(ticketed(&world, ticket)).message.contains("was removed"));
+    world.run([Op::BeginRelease(Default::default())]);
+    world.run([ticketed(&world, world.state.revision().0)]);
+    assert_eq!(world.numbers(), [2]);
 }

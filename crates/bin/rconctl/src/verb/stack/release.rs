@@ -167,9 +167,6 @@ pub fn step(object: &v1::PlannedObject) -> String {
         ObjectAction::Unchanged => format!("Service {name} is up to date"),
         ObjectAction::Create => format!("Creating {kind} {name}"),
         // A service outside the stack.
-        ObjectAction::Update if object.kind() == ObjectKind::Service && object.service_id.is_empty() => {
-            format!("Updating service {name}, which {}", printable(&object.detail))
-        }
         ObjectAction::Update if object.detail.starts_with("uses ") => {
             format!("Updating service {name}, which {}", printable(&object.detail))
         }

@@ -46,12 +46,15 @@ fn objects_of_others_are_not_taken_over_and_external_ones_must_exist() {
     fixture.add_secret("key", "1");
     let mut request = v1::DeployRequest { secrets: vec![secret("key", Some("2")), secret("site", None)], ..on_network(|_| ()) };
     request.networks.push(v1::DesiredNetwork { is_external: true, ..network("edge", |_| ()) });
+    let page = v1::PutSecretRequest { name: "page".to_owned(), kind: v1::SecretKind::Config.into(), ..Default::default() };
+    request.secrets.push(v1::DesiredSecret { secret: Some(page) });
     request.services[0].spec = request.services[0].spec.take().map(|web| with_secrets(web, &["site"]));
     let expected = [
         "network `back` exists, and is not part of this stack",
         "the cluster has no overlay network `edge`",
         "secret `key` exists, and is not part of this stack",
         "the cluster has no secret `site`",
+        "the cluster has no config `page`",
     ];
     assert_eq!(refusals(&planned(&fixture, request)), expected);
 }
@@ -75,6 +78,8 @@ fn a_difference_of_an_existing_network_is_applied_or_refused() {
             [format!("network `back` exists and cannot be changed; it differs in {key}")]
         );
     }
+    let networks = vec![network("other", |spec| spec.subnets = subnet("10.9.1.0/24"))];
+    assert!(refusals(&planned(&fixture, v1::DeployRequest { networks, ..request([]) })).concat().contains("of network `back`"));
     let changed = on_network(|spec| (spec.attachable, spec.labels) = (true, [("a".to_owned(), "b".to_owned())].into()));
     assert_eq!(steps(&planned(&fixture, changed.clone())), ["Update back"]);
     deploy(&mut fixture, changed.clone());
@@ -105,6 +110,8 @@ fn a_deploy_encrypts_a_network_that_never_asked_to_be_plain_until_its_nodes_have
         (true, Some(false), None, ""),
         (true, Some(false), Some(false), ""),
         (true, Some(true), None, ""),
+        (true, Some(true), Some(true), ""),
+        (false, Some(true), None, ""),
         (false, None, None, ""),
         (false, None, Some(true), "Encrypt back"),
     ] {
@@ -120,6 +127,19 @@ fn a_deploy_encrypts_a_network_that_never_asked_to_be_plain_until_its_nodes_have
     fixture.add_endpoint(node, id, "c");
     fixture.apply(vec![Op::EncryptNetwork(v1::EncryptNetwork { network_id: convert::id_bytes(id), ..Default::default() })]);
     assert_eq!([None, Some(true)].map(|choice| steps(&planned(&fixture, with(choice))).concat()), ["Encrypt back"; 2]);
+}
+
+#[test]
+fn a_deploy_does_not_encrypt_an_external_network() {
+    let mut fixture = Fixture::new();
+    let cluster = fixture.state.cluster().unwrap().clone();
+    fixture.apply(vec![Op::PutCluster(v1::Cluster { encrypt_overlays: false, ..cluster })]);
+    let mut files = on_network(|_| ());
+    deploy(&mut fixture, files.clone());
+    fixture.apply(vec![Op::PutCluster(v1::Cluster { encrypt_overlays: true, ..fixture.state.cluster().unwrap().clone() })]);
+    files.networks[0].is_external = true;
+    let plan = planned(&fixture, files);
+    assert!(steps(&plan).is_empty() && plan.refusals.is_empty());
 }
 
 fn with_data(data: &'static str) -> v1::DeployRequest {

@@ -1,11 +1,9 @@
-//! Rollbacks on request, and after a failure.
+//! Rollbacks on request.
 
 use rcon_proto::v1::{self, TaskState, op::Op};
 use rcon_types::FailureKind;
 
-use super::{
-    commit, container, deploy, images, job, options, refusals, request, secret, serve, served, service, spec, start, with_secrets,
-};
+use super::{commit, deploy, fail, images, job, options, refusals, request, secret, serve, served, service, spec, start, with_secrets};
 use crate::{
     fixture::{Fixture, service_spec},
     stacks::rollback,
@@ -17,13 +15,6 @@ fn roll_back(fixture: &mut Fixture, to: u64) -> String {
     assert_eq!(refusals(&plan), [""; 0]);
     commit(fixture, "shop", &plan.change);
     images(fixture)
-}
-
-/// Returns the notes.
-fn fail(fixture: &mut Fixture) -> String {
-    let (change, notes) = rollback::after_failure(&fixture.state, fixture.state.stack("shop").unwrap(), 1);
-    change.iter().for_each(|change| _ = commit(fixture, "shop", change));
-    notes.join("\n")
 }
 
 #[test]
@@ -99,6 +90,8 @@ fn a_rollback_names_the_secrets_that_go_back() {
 fn a_rollback_runs_no_earlier_job() {
     let mut fixture = served(request([job("migrate", "1"), job("pruned", "1")]));
     deploy(&mut fixture, request([job("migrate", "2")]));
+    let objects = rollback::plan(&fixture.state, &options(), 0, 1).unwrap().objects;
+    assert_eq!(objects.iter().map(|planned| planned.detail.as_str()).collect::<Vec<_>>(), ["does not run"; 2]);
     assert_eq!(roll_back(&mut fixture, 0), "migrate=1 pruned=1");
     assert_eq!(["migrate", "pruned"].map(|name| rcon_planner::view(&fixture.state, &service(&fixture, name)).desired_tasks), [0, 0]);
 }
@@ -120,39 +113,4 @@ fn a_rollback_repeats_a_one_off_service_only_by_force() {
     assert!(forced.refusals.is_empty() && forced.warnings.concat().contains("one-off service `migrate`"));
     start(&mut fixture, "migrate");
     assert_eq!(roll_back(&mut fixture, 0), "migrate=1");
-}
-
-#[test]
-fn a_failed_release_is_rolled_back_except_for_what_may_have_changed_data() {
-    let version = |image: &str| {
-        let with_data = |name| {
-            let mut spec = spec(name, image);
-            let source = Some(v1::mount::Source::Bind(v1::BindMount { source: "/data".to_owned(), ..Default::default() }));
-            container(&mut spec).mounts.push(v1::Mount { target: "/data".to_owned(), source, ..Default::default() });
-            spec
-        };
-        let mut files = request([
-            spec("paused", image),
-            with_data("db"),
-            with_data("idle"),
-            job("migrate", image),
-            job("unrun", image),
-            spec("web", image),
-        ]);
-        files.services[0].kept_on_failure = true;
-        files
-    };
-    let mut fixture = served(version("1"));
-    let mut second = version("2");
-    second.services.extend(request([spec("new", "2")]).services);
-    deploy(&mut fixture, second);
-    for name in ["db", "migrate", "web"] {
-        start(&mut fixture, name);
-    }
-    let notes = fail(&mut fixture);
-    assert_eq!(images(&fixture), "db=2 idle=1 migrate=2 paused=2 unrun=1 web=1");
-    assert!(["`db` was not", "`migrate` was not", "`paused` was not"].iter().all(|part| notes.contains(part)), "{notes}");
-    let release = &fixture.state.stack("shop").unwrap().releases[0];
-    assert_eq!((release.kind(), release.restored), (v1::ReleaseKind::AutomaticRollback, 1));
-    assert_eq!(fail(&mut fixture), "", "a rollback is not rolled back");
 }

@@ -1,9 +1,12 @@
 //! What a deploy does to services, and when it may.
 
+use std::time::Duration;
+
 use rcon_proto::{
     format::{CURRENT, PREVIOUS},
     v1::{self, ServiceField as Field, VerdictState, op::Op},
 };
+use rcon_state::ObjectKey;
 use rcon_types::Role;
 
 use super::{
@@ -11,6 +14,7 @@ use super::{
 };
 use crate::{
     fixture::{Fixture, service_spec},
+    limits::JOB_RUN_WAIT,
     random,
     secrets::put,
     services::spec::normalise,
@@ -48,6 +52,7 @@ fn all_refused_services_are_reported_together() {
     let taken = "--publish: port 80/tcp is in use by service `other`";
     let expected = ["service `other` exists, and is not part of this stack", "the mode of service `web` cannot be changed", taken, taken];
     assert_eq!(refusals(&plan), expected);
+    assert!(plan.refusals[1].failure.as_ref().unwrap().hint().contains("rconctl service rm web"));
 }
 
 #[test]
@@ -148,6 +153,10 @@ fn a_ticket_commits_once_and_never_after_a_later_one() {
     assert!(check(&fixture, u64::MAX).is_err());
     deploy(&mut fixture, request([spec("web", "2")]));
     assert!(check(&fixture, ticket).unwrap_err().message.contains("superseded"));
+
+    let last = deploy(&mut fixture, request([spec("web", "3")]));
+    fixture.apply(vec![Op::RemoveService(service(&fixture, "web").id)]);
+    assert!(check(&fixture, last).unwrap_err().message.contains("was removed"));
 }
 
 #[test]
@@ -165,6 +174,29 @@ fn a_change_waits_for_a_migration_and_a_removal_for_a_scheduled_run() {
     assert_eq!(blocking(&fixture, &[job("migrate", "2"), billing("1")]), "job `migrate` of release 1 true");
     fixture.report_task(migration, v1::TaskState::Complete);
     assert_eq!(blocking(&fixture, &[job("migrate", "2")]), "job `billing` of release 1 true");
+}
+
+#[test]
+fn each_wait_for_a_job_has_an_end() {
+    let mut fixture = Fixture::new();
+    deploy(&mut fixture, request([job("migrate", "1")]));
+    start(&mut fixture, "migrate");
+    for (verdict, max_wait) in
+        [(VerdictState::Progressing, None), (VerdictState::Serving, Some(JOB_RUN_WAIT)), (VerdictState::Failed, Some(Duration::ZERO))]
+    {
+        judge(&mut fixture, "migrate", verdict);
+        let running = jobs::blocking(&fixture.state, &planned(&fixture, request([job("migrate", "2")]))).remove(0);
+        assert_eq!((running.max_wait, running.waiting().as_str()), (max_wait, "job `migrate` of release 1, which is still running"));
+    }
+}
+
+#[test]
+fn the_change_or_removal_of_a_scheduled_job_conflicts_with_the_start_of_a_run() {
+    let billing = |image| v1::ServiceSpec { schedule: "@daily".to_owned(), ..job("billing", image) };
+    let fixture = served(request([billing("1")]));
+    let key = ObjectKey::Service(fixture.state.service_by_name("billing").unwrap());
+    let relies = [billing("1"), billing("2"), spec("web", "1")].map(|next| planned(&fixture, request([next])).relies_on.contains(&key));
+    assert_eq!(relies, [false, true, true]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The releases that changes of single services make.
 
 use rcon_proto::v1::{self, ReleaseKind, ServiceChange, TaskState, VerdictState, op::Op};
-use rcon_state::{last_served, limits::RELEASE_JOIN_MS};
+use rcon_state::{ObjectKey, last_served, limits::RELEASE_JOIN_MS};
 
 use super::{member, with_route, with_secret, world};
 use crate::{
@@ -121,4 +121,14 @@ fn a_retiring_service_belongs_to_no_release_and_a_rollback_takes_it_back() {
     let mut world = retiring();
     world.run([create(3, member(1, "v3"))]);
     assert_eq!(changes(&world), ["s1", "", ""]);
+}
+
+#[test]
+fn a_change_that_joins_a_release_marks_one_service_and_copies_no_saved_one() {
+    let mut world = serving();
+    update(&mut world, "v2");
+    let (mut after, op) = (world.state.clone(), Some(world.change(1, ServiceChange::Update, Some(member(1, "v3")))));
+    let outcome = after.apply(99, &v1::Txn { id: id(99), ops: vec![v1::Op { op }], ..Default::default() }).unwrap();
+    assert_eq!(outcome.dirty.keys.iter().filter(|key| matches!(key, ObjectKey::Service(_))).count(), 1);
+    assert!(std::ptr::eq(world.state.saved_specs().next().unwrap(), after.saved_specs().next().unwrap()));
 }
