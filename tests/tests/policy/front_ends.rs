@@ -14,8 +14,8 @@ services:
     command: httpd -f -p 80 -h /etc
     deploy:
       placement: {constraints: [node.hostname==h2]}
-      update_config: {monitor: 2s}
-      rollback_config: {monitor: 2s}
+      update_config: {monitor: MONITOR}
+      rollback_config: {monitor: MONITOR}
       x-rcon: {allow_from: [SOURCES], allow_to: none}
   report: {<<: *quick, command: sleep 100000}
   web: {<<: *quick, command: sleep 100000}
@@ -29,13 +29,14 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
     let (h1, docker) = (cluster.rconctl("h1"), Docker::rcon(&cluster.lab, "h1"));
     let file = cluster.lab.directory().join("stack.yaml");
-    let deploy = |sources: &str, flags: &[&str]| {
-        fs::write(&file, STACK.replace("IMAGE", IMAGE).replace("SOURCES", sources)).unwrap();
+    let deploy_monitored = |monitor: &str, sources: &str, flags: &[&str]| {
+        fs::write(&file, STACK.replace("IMAGE", IMAGE).replace("SOURCES", sources).replace("MONITOR", monitor)).unwrap();
         let command = ["stack", "deploy", "--resolve-image", "never", "-c", file.to_str().unwrap(), "shop"];
         let finished = h1.finish(&[&command[..], flags].concat()).unwrap();
         assert_eq!(finished.stderr, "");
         finished.success().unwrap()
     };
+    let deploy = |sources: &str, flags: &[&str]| deploy_monitored("1h", sources, flags);
     let fetch = |client: &str| h1.line(&format!("service exec shop_{client}.1 timeout 20 wget -qO /dev/null http://db/hostname"));
     let allowed = || {
         let is_allowed =
@@ -43,6 +44,8 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
         ["report", "web"].into_iter().filter(is_allowed).collect::<Vec<_>>()
     };
 
+    deploy_monitored("100ms", "'web:80', 'report:80'", &[]);
+    // None of the later changes waits for the monitor time of an hour.
     deploy("'web:80', 'report:80'", &[]);
     let tasks = h1.wait_for_tasks("shop_db", 1);
     for client in ["report", "web"] {
@@ -50,7 +53,6 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     }
     let planned = deploy("'web:80'", &["--dry-run"]);
     assert_eq!(planned.trim(), "~ service shop_db\n    - NetworkPolicy.AllowFrom: \"shop_report:80\"");
-    // The task has passed its monitor time in the first deploy.
     let assert_unmonitored = |output: String| assert!(!output.contains("seconds to verify"), "{output}");
     assert_unmonitored(deploy("'web:80'", &[]));
     assert_eq!(allowed(), ["web"]);

@@ -2,7 +2,9 @@
 //!
 //! Held tasks stay pending. Once one task of a specification has a node, nothing of it is held again: not a restart, not a further replica.
 
-use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskState};
+use std::collections::BTreeSet;
+
+use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskState, VerdictState};
 use rcon_state::State;
 use rcon_types::{ContainerName, Failure, FailureKind, ServiceId, TemplateId};
 
@@ -14,6 +16,8 @@ use crate::{
 
 /// The most dependencies of a service.
 const MAX_DEPENDENCIES: usize = 128;
+/// The most direct and indirect dependencies that are searched for jobs.
+const SEARCHED_DEPENDENCIES: usize = 2 * MAX_DEPENDENCIES;
 
 /// Why the pending tasks of a template must wait, if they must.
 pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<String> {
@@ -45,6 +49,31 @@ pub(crate) fn awaited<'a>(state: &'a State, template: &v1::Template) -> Option<&
         |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| !matches!(origin.cause(), TaskCause::New | TaskCause::Update));
     let has_begun = current_tasks(state, id, service).any(|task| task.assigned_ms != 0 || follows_a_run(task));
     (!has_begun).then_some(dependencies)
+}
+
+/// When the last unscheduled job that a service depends on, directly or not, has completed; 0 if none has. `None` while one has
+/// neither ended nor failed.
+pub(crate) fn jobs_ended_ms(state: &State, spec: &v1::ServiceSpec) -> Option<u64> {
+    let (mut specs, mut seen, mut ended_ms) = (vec![spec], BTreeSet::new(), 0);
+    while let Some(dependent) = specs.pop().filter(|_| seen.len() < SEARCHED_DEPENDENCIES) {
+        for id in dependent.depends_on.iter().filter_map(|dependency| state.service_by_name(&dependency.service)) {
+            let Some(service @ v1::Service { spec: Some(own), .. }) = state.service(id).filter(|_| seen.insert(id)) else { continue };
+            specs.push(own);
+            if !own.runs_once() {
+                continue;
+            }
+            if service.verdict.as_ref().is_none_or(|verdict| verdict.state() == VerdictState::Progressing) {
+                let counts = count_tasks(state, service, None);
+                if !counts.converged && counts.exhausted_slots == 0 {
+                    return None;
+                }
+            }
+            let statuses = state.tasks_of_service(id).filter_map(|(_, task)| task.status.as_ref());
+            ended_ms =
+                statuses.filter(|status| status.state() == TaskState::Complete).map(|status| status.time_ms).fold(ended_ms, u64::max);
+        }
+    }
+    Some(ended_ms)
 }
 
 /// Checks the dependencies of a specification.

@@ -56,8 +56,8 @@ pub(crate) struct Orchestrator {
     decisions: BTreeMap<Slot, Decision>,
     /// The slots to decide again when any node changes.
     watching_nodes: BTreeSet<Slot>,
-    /// Whether the slots were decided while the update waited for its dependencies.
-    was_held: bool,
+    /// Whether the slots were decided while the update waited for its dependencies, and with which end of their jobs.
+    hold: (bool, Option<u64>),
 }
 
 impl Orchestrator {
@@ -82,7 +82,8 @@ impl Orchestrator {
 
     /// Adds the service's operations to the batch, and returns when to plan it again.
     pub fn plan(&mut self, context: &Context<'_>, batch: &mut Batch<'_>) -> Option<u64> {
-        if std::mem::replace(&mut self.was_held, context.is_held()) != context.is_held() {
+        let hold = (context.is_held(), context.jobs_ended_ms());
+        if std::mem::replace(&mut self.hold, hold) != hold {
             self.dirty = None;
         }
         let mut dirty = self.dirty.replace(BTreeSet::new()).unwrap_or_else(|| context.slots());

@@ -177,6 +177,24 @@ fn a_held_update_fails_at_its_deadline_whatever_the_earlier_version_does() {
 }
 
 #[test]
+fn the_deadline_of_an_update_begins_when_the_job_that_holds_it_has_ended() {
+    let migration = || job(1).named("migrate");
+    let api = after("migrate", DependencyCondition::CompletedSuccessfully, web(1).named("api"));
+    for (dependency, condition) in [("migrate", DependencyCondition::CompletedSuccessfully), ("api", DependencyCondition::Healthy)] {
+        let spec = after(dependency, condition, web(1)).update(|update| update.deadline_ms = Some(60_000));
+        let mut cluster = Cluster::new(1);
+        [migration(), api.clone(), spec.clone()].into_iter().for_each(|spec| cluster.create(spec));
+        cluster.run(20);
+        [migration().image("endless"), api.clone().image("v2"), spec.image("v2")].into_iter().for_each(|spec| cluster.update(spec));
+        cluster.run(200);
+        assert_eq!(cluster.update_state(), UpdateState::Updating, "{dependency}");
+        cluster.update(migration().forced());
+        cluster.run(30);
+        assert_eq!((cluster.update_state(), cluster.view().converged), (UpdateState::Completed, true), "{dependency}");
+    }
+}
+
+#[test]
 fn a_held_update_that_was_paused_replaces_nothing_when_its_dependency_recovers() {
     let mut cluster = held_update(web(2).update(|update| update.deadline_ms = Some(60_000)));
     cluster.exit(1, 1);

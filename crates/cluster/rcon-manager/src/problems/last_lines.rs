@@ -3,19 +3,15 @@
 use std::collections::BTreeMap;
 
 use rcon_health::{last_line, problems::Problem, service::Task};
-use rcon_proto::v1;
-use rcon_rpc::{Channel, status_to_failure, v1::containers_client::ContainersClient};
+use rcon_rpc::Channel;
 use rcon_types::{Failure, FailureKind, MutexExt};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::nodes::ANSWER;
-use crate::shared::Shared;
+use crate::{shared::Shared, verdicts::read_log};
 
 /// The problems that get a line.
 const PROBLEMS: usize = 32;
-/// The lines that are searched for one that is not blank, and the most bytes that are read of them.
-const TAIL_LINES: u64 = 5;
-const TAIL_BYTES: usize = 1 << 20;
 
 /// Sets `last_line` of the worst problems that name one of `tasks`.
 pub(super) async fn add(shared: &Shared, tasks: &[Task], problems: &mut [Problem]) {
@@ -45,13 +41,6 @@ pub(super) async fn add(shared: &Shared, tasks: &[Task], problems: &mut [Problem
 }
 
 async fn read(channel: Channel, container: String) -> Result<String, Failure> {
-    let (mut client, mut log) = (ContainersClient::new(channel), Vec::new());
-    let request = v1::LogsRequest { container, tail: Some(TAIL_LINES), ..Default::default() };
-    let mut chunks = client.logs(request).await.map_err(status_to_failure)?.into_inner();
-    while log.len() < TAIL_BYTES
-        && let Some(chunk) = chunks.message().await.map_err(status_to_failure)?
-    {
-        log.extend_from_slice(&chunk.data);
-    }
+    let log: Vec<u8> = read_log(channel, container).await?.into_iter().flat_map(|line| line.data).collect();
     Ok(last_line::of(&String::from_utf8_lossy(&log)))
 }

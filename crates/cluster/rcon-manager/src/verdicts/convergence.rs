@@ -14,7 +14,7 @@ use rcon_types::{Failure, FailureKind};
 use super::{
     clock::{Clock, Condition},
     judge::{Judgement, failure},
-    stalls::awaits_dependencies,
+    stalls::{awaits_dependencies, crashes},
 };
 
 /// How long a completed update may show no progress before it has failed.
@@ -56,8 +56,12 @@ pub(super) fn judge(view: &v1::ServiceView, tasks: &[v1::TaskView], clock: &mut 
     }
     // The planner does not monitor added replicas, restarts, or slots that had no node.
     let monitor_ms = rollout(service).monitor_ms.unwrap_or(DEFAULT_MONITOR_MS);
-    let running_ms = on_live_nodes().filter(|task| task.is_serving()).map(|task| task.running_ms).max().unwrap_or(0);
-    let due_ms = running_ms.saturating_add(monitor_ms).max(clock.leader_ms + monitor_ms.min(ELECTION_REPORTS_MS));
+    // A change that keeps the tasks of a service that has served has not put them at risk. One in a crash loop has proved nothing.
+    let is_proven = |task: &v1::Task| service.has_served && task.running_ms < service.updated_ms && crashes(task) <= 1;
+    let monitored = on_live_nodes().filter(|task| task.is_serving() && !is_proven(task));
+    let due_ms = monitored
+        .map(|task| task.running_ms.saturating_add(monitor_ms))
+        .fold(clock.leader_ms + monitor_ms.min(ELECTION_REPORTS_MS), u64::max);
     if clock.reached(due_ms) { Judgement::Serving } else { Judgement::Verifying(Some(due_ms - clock.now_ms)) }
 }
 

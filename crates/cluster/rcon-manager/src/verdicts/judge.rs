@@ -1,7 +1,7 @@
 //! The judgement of the latest change of one service. Pure.
 
 use rcon_compat::policy::{down_warning, pending_causes};
-use rcon_proto::v1::{self, VerdictState};
+use rcon_proto::v1::{self, UpdateState, VerdictState};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, ServiceId};
 
@@ -19,6 +19,7 @@ const STALLED_POLL_MS: u64 = 1_000;
 const ENFORCEMENT_MS: u64 = 30_000;
 /// The applied revisions of nodes are not in the state, so they are polled.
 const ENFORCEMENT_POLL_MS: u64 = 20;
+const UNENFORCED: &str = "the allow lists are stored, but not enforced on every node";
 
 /// The state of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +62,7 @@ pub(super) fn judge(state: &State, id: ServiceId, around: &Surroundings<'_>, clo
         add_pending_reasons(state, &mut tasks);
     }
     let tasks: Vec<v1::TaskView> = tasks.into_iter().map(|(_, view)| view).collect();
-    let is_stalled = stalls::is_stalled(spec, &tasks);
+    let is_stalled = stalls::is_stalled(spec, &tasks, clock.now_ms);
     if is_stalled && observed::verdict_state(service.verdict.as_ref()) == VerdictState::Progressing {
         clock.wake_after(STALLED_POLL_MS);
     }
@@ -89,6 +90,24 @@ pub(super) fn judge(state: &State, id: ServiceId, around: &Surroundings<'_>, clo
     Some(Judged { judgement, notes, is_stalled, is_converged: view.converged })
 }
 
+/// Whether the tasks of a service that was judged to serve have ceased to, or have begun to answer with 5xx.
+pub(super) fn has_relapsed(state: &State, id: ServiceId, service: &v1::Service, now_ms: u64) -> bool {
+    if service.spec.as_ref().is_none_or(|spec| spec.mode().is_job()) {
+        return false;
+    }
+    let (view, mut clock) = (rcon_planner::view(state, service), Clock::new(now_ms, 0));
+    let tasks: Vec<v1::TaskView> = observed::tasks(state, id).into_iter().map(|(_, view)| view).collect();
+    convergence::judge(&view, &tasks, &mut clock) != Judgement::Serving || traffic::server_errors(state, id, &view, &mut clock).is_some()
+}
+
+/// Whether a failure is that of nodes, which a rollback would meet too: they lack the allow lists, or hold the only outdated slots.
+pub(super) fn is_due_to_nodes(state: &State, service: &v1::Service, verdict: &v1::Verdict) -> bool {
+    let view = rcon_planner::view(state, service);
+    let has_completed = convergence::update_status(service).is_none_or(|update| update.state() == UpdateState::Completed);
+    verdict.reason.starts_with(UNENFORCED)
+        || (has_completed && view.deferred_slots > 0 && view.up_to_date_tasks + view.deferred_slots >= view.desired_tasks)
+}
+
 /// Equal lists prove nothing: the previous specification may be older than the last change.
 fn enforcement(state: &State, id: ServiceId, around: &Surroundings<'_>, clock: &mut Clock, notes: &mut Vec<String>) -> Judgement {
     let has_policy = |spec: &Option<v1::ServiceSpec>| spec.as_ref().is_some_and(|spec| spec.policy.is_some());
@@ -109,8 +128,5 @@ fn enforcement(state: &State, id: ServiceId, around: &Surroundings<'_>, clock: &
     }
     clock.wake_after(STALLED_POLL_MS);
     let hint = "`rconctl doctor` on such a node shows why; `rconctl service update SERVICE` waits again";
-    Judgement::Failed(Failure {
-        causes,
-        ..failure("the allow lists are stored, but not enforced on every node".to_owned(), hint.to_owned())
-    })
+    Judgement::Failed(Failure { causes, ..failure(UNENFORCED.to_owned(), hint.to_owned()) })
 }

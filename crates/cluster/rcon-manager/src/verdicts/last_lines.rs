@@ -7,10 +7,10 @@ use rcon_compat::service::{
     progress::is_well,
 };
 use rcon_proto::v1::{self, TaskState};
-use rcon_rpc::v1::containers_client::ContainersClient;
+use rcon_rpc::{Channel, status_to_failure, v1::containers_client::ContainersClient};
 use rcon_rules::text::printable;
 use rcon_state::{Slot, State};
-use rcon_types::ServiceId;
+use rcon_types::{Failure, ServiceId};
 use tokio::time::timeout;
 
 use crate::{services::tasks, shared::Shared};
@@ -54,24 +54,29 @@ pub(super) async fn add(shared: &Shared, verdict: &mut v1::Verdict, task: Option
 
 /// Lines without control characters; empty if the task has written nothing.
 pub(super) async fn of_task(shared: &Shared, view: &v1::TaskView) -> String {
-    text(&timeout(DEADLINE, Box::pin(read(shared, view))).await.ok().flatten().unwrap_or_default())
+    text(&read(shared, view).await.unwrap_or_default())
 }
 
 async fn read(shared: &Shared, view: &v1::TaskView) -> Option<Vec<v1::LogChunk>> {
     let node = view.task.as_ref()?.node().filter(|_| view.node_state() != v1::NodeState::Down)?;
-    let mut client = ContainersClient::new(shared.daemon().ok()?.forwarded_to(&node.to_string())?);
-    let request = v1::LogsRequest { container: view.container_id.clone(), tail: Some(LINES as u64), ..Default::default() };
-    let mut cursor = LogCursor::new(request, READ_BYTES);
-    let mut chunks = client.logs(cursor.resume()).await.ok()?.into_inner();
+    let channel = shared.daemon().ok()?.forwarded_to(&node.to_string())?;
+    timeout(DEADLINE, Box::pin(read_log(channel, view.container_id.clone()))).await.ok()?.ok()
+}
+
+/// The last lines of a container's log.
+pub(crate) async fn read_log(channel: Channel, container: String) -> Result<Vec<v1::LogChunk>, Failure> {
+    let mut client = ContainersClient::new(channel);
+    let mut cursor = LogCursor::new(v1::LogsRequest { container, tail: Some(LINES as u64), ..Default::default() }, READ_BYTES);
+    let mut chunks = client.logs(cursor.resume()).await.map_err(status_to_failure)?.into_inner();
     let (mut lines, mut bytes) = (Vec::new(), 0);
     while bytes < READ_BYTES
-        && let Some(chunk) = chunks.message().await.ok()?
+        && let Some(chunk) = chunks.message().await.map_err(status_to_failure)?
     {
         bytes += chunk.data.len();
         lines.extend(cursor.push(chunk));
     }
     lines.extend(cursor.flush());
-    Some(lines)
+    Ok(lines)
 }
 
 fn text(lines: &[v1::LogChunk]) -> String {

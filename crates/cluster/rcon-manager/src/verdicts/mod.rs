@@ -24,6 +24,7 @@ mod traffic;
 mod urls;
 
 pub(crate) use self::{
+    last_lines::read_log,
     leader::run,
     stream::{Updates, stream},
 };

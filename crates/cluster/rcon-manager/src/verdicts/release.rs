@@ -9,6 +9,7 @@ use rcon_types::ServiceId;
 
 use super::{
     convergence::rolled_back,
+    judge::is_due_to_nodes,
     observed::{name, verdict_state},
 };
 
@@ -27,7 +28,7 @@ pub(super) struct Failed {
     pub verdict: v1::Verdict,
     /// The service that has failed.
     pub service: ServiceId,
-    /// The release is a deploy that has never served, and has changed that service.
+    /// The release is a deploy that has never served, and its change of that service is to blame.
     pub rolls_back: bool,
 }
 
@@ -50,7 +51,10 @@ pub(super) fn of_rolled_back(service: &v1::Service, stored: VerdictState) -> Opt
 pub(super) fn judge(state: &State, stack: &v1::Stack, serving: &BTreeSet<ServiceId>) -> Option<Decision> {
     let release = stack.releases.first()?;
     let stored = Some(verdict_state(release.verdict.as_ref())).filter(|stored| *stored != VerdictState::Serving)?;
-    let changed: BTreeSet<&str> = release.created.iter().chain(&release.updated).map(String::as_str).collect();
+    // It answers for the changes of the releases that it has superseded.
+    let is_unjudged = |earlier: &&v1::Release| !earlier.has_served && verdict_state(earlier.verdict.as_ref()) == VerdictState::Superseded;
+    let releases = std::iter::once(release).chain(stack.releases.iter().skip(1).take_while(is_unjudged));
+    let changed: BTreeSet<&str> = releases.flat_map(|own| own.created.iter().chain(&own.updated)).map(String::as_str).collect();
     let (mut failures, mut is_progressing) = (Vec::new(), false);
     for (id, service) in members(state, stack) {
         let own = if serving.contains(&id) { VerdictState::Serving } else { verdict_state(service.verdict.as_ref()) };
@@ -61,13 +65,13 @@ pub(super) fn judge(state: &State, stack: &v1::Stack, serving: &BTreeSet<Service
         is_progressing |= own == VerdictState::Progressing;
         let verdict =
             if is_rolled_back { of_rolled_back(service, own) } else { service.verdict.clone().filter(|_| own == VerdictState::Failed) };
-        failures.extend(verdict.map(|verdict| (is_changed, id, verdict)));
+        failures.extend(verdict.map(|verdict| (is_changed && !is_due_to_nodes(state, service, &verdict), id, verdict)));
     }
     // The earliest failure is the cause of the others.
-    failures.sort_by_key(|(is_changed, _, verdict)| (!*is_changed, verdict.time_ms));
+    failures.sort_by_key(|(is_blamed, _, verdict)| (!*is_blamed, verdict.time_ms));
     let mut failures = failures.into_iter();
-    let Some((is_changed, service, mut verdict)) = failures.next() else { return (!is_progressing).then_some(Decision::Serving) };
-    let rolls_back = is_changed && release.kind() == ReleaseKind::Deploy && !release.has_served;
+    let Some((is_blamed, service, mut verdict)) = failures.next() else { return (!is_progressing).then_some(Decision::Serving) };
+    let rolls_back = is_blamed && release.kind() == ReleaseKind::Deploy && !release.has_served;
     // Only a rollback is urgent. Otherwise the other services may still fail, and one of them may be a changed one.
     if stored == VerdictState::Failed || (is_progressing && !(rolls_back && rcon_state::last_served(stack).is_some())) {
         return None;

@@ -22,10 +22,14 @@ const CRASHES: u32 = 3;
 /// Default of `ServiceSpec.job_deadline_ms`.
 const DEFAULT_JOB_DEADLINE_MS: u64 = 3_600_000;
 
-/// Whether a service only replaces crashed tasks, or waits for its dependencies. A slow start after a few crashes is progress.
-pub(super) fn is_stalled(spec: &v1::ServiceSpec, tasks: &[v1::TaskView]) -> bool {
+/// Whether a service only replaces crashed tasks, or waits for its dependencies. A slow start after a few crashes is progress,
+/// and so is a long attempt of a job. Short ones are not, or two crashing jobs would wait for each other for ever.
+pub(super) fn is_stalled(spec: &v1::ServiceSpec, tasks: &[v1::TaskView], now_ms: u64) -> bool {
+    let is_working =
+        |task: &v1::Task| spec.mode().is_job() && task.state() == TaskState::Running && task.running_ms + PATIENCE_MS <= now_ms;
     let is_crashing = |task: &v1::Task| crashes(task) >= CRASHES || (crashes(task) > 0 && is_between_attempts(task));
-    current(tasks).any(|task| task.state() != TaskState::Complete && is_crashing(task)) || awaits_dependencies(spec, tasks)
+    current(tasks).any(|task| task.state() != TaskState::Complete && is_crashing(task) && !is_working(task))
+        || awaits_dependencies(spec, tasks)
 }
 
 /// Whether a service has pending tasks, and nothing but its dependencies holds them back.
@@ -109,7 +113,7 @@ fn current(tasks: &[v1::TaskView]) -> impl Iterator<Item = &v1::Task> {
     slots(tasks).filter(|slot| slot[0].current).flat_map(|slot| &slot[0].task)
 }
 
-fn crashes(task: &v1::Task) -> u32 {
+pub(super) fn crashes(task: &v1::Task) -> u32 {
     task.origin.as_ref().map_or(0, |origin| origin.crashes)
 }
 
@@ -149,6 +153,13 @@ mod tests {
         ] {
             assert_eq!(loops_after(&slot(state, desired, crashes), seconds), ends, "{state:?}, {crashes} crashes, {seconds} s");
         }
+    }
+
+    #[test]
+    fn a_long_attempt_of_a_job_is_progress_however_often_it_has_crashed() {
+        let job = v1::ServiceSpec { mode: v1::ServiceMode::ReplicatedJob.into(), ..Default::default() };
+        let tasks = slot(TaskState::Running, TaskState::Complete, CRASHES);
+        assert_eq!([PATIENCE_MS - 1, PATIENCE_MS].map(|now_ms| is_stalled(&job, &tasks, now_ms)), [true, false]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use rcon_types::{NodeId, ServiceId};
 
 use super::{
     clock::Clock,
-    judge::{Judgement, Surroundings, judge},
+    judge::{Judgement, Surroundings, has_relapsed, judge},
     last_lines,
     observed::verdict_state,
     release::{self, Decision},
@@ -28,6 +28,8 @@ pub(super) struct Table {
     services: BTreeMap<ServiceId, Open>,
     /// The stacks whose verdict may have changed, each with the time to judge it.
     stacks: BTreeMap<String, u64>,
+    /// The services that were judged a second time for a version of their stack. A third time could make the wait endless.
+    reopened: BTreeSet<(String, u64, ServiceId)>,
 }
 
 /// A service without a SERVING verdict.
@@ -43,6 +45,7 @@ struct Open {
 /// What is to be stored.
 #[derive(Default)]
 pub(super) struct Decisions {
+    /// The verdicts that are no failures.
     pub serving: Vec<Op>,
     /// Each with the task whose log belongs to it.
     pub failed_services: Vec<(v1::SetServiceVerdict, Option<v1::TaskView>)>,
@@ -128,6 +131,8 @@ impl Table {
     }
 
     fn judge_releases(&mut self, state: &State, now_ms: u64, serving: &BTreeSet<ServiceId>, decisions: &mut Decisions) {
+        let reopened = &mut self.reopened;
+        reopened.retain(|(name, version, _)| state.stack(name).is_some_and(|stack| stack.version == *version));
         self.stacks.retain(|name, due_ms| {
             if *due_ms > now_ms {
                 return true;
@@ -136,7 +141,19 @@ impl Table {
             let op = |verdict| v1::SetReleaseVerdict { stack: name.clone(), version: stack.version, verdict: Some(verdict) };
             match release::judge(state, stack, serving) {
                 None => {}
-                Some(Decision::Serving) => decisions.serving.push(Op::SetReleaseVerdict(op(serving_verdict(now_ms)))),
+                Some(Decision::Serving) => {
+                    // Their verdicts may be older than the changes of the other services.
+                    let mut relapsed = release::members(state, stack);
+                    relapsed.retain(|(id, service)| {
+                        !serving.contains(id)
+                            && has_relapsed(state, *id, service, now_ms)
+                            && reopened.insert((name.clone(), stack.version, *id))
+                    });
+                    decisions.serving.extend(relapsed.iter().map(|(_, service)| reopen(service, now_ms)));
+                    if relapsed.is_empty() {
+                        decisions.serving.push(Op::SetReleaseVerdict(op(serving_verdict(now_ms))));
+                    }
+                }
                 Some(Decision::Failed(failed)) => {
                     let release::Failed { verdict, service, rolls_back } = *failed;
                     // A verdict that was derived from the planner's rollback has no log yet.
@@ -161,7 +178,7 @@ impl Table {
         due.map(|(id, open)| (*id, is_stack_busy(open))).collect()
     }
 
-    fn refresh_all(&mut self, state: &State, now_ms: u64) {
+    pub fn refresh_all(&mut self, state: &State, now_ms: u64) {
         self.services.retain(|id, _| state.service(*id).is_some());
         state.services().for_each(|(id, _)| self.refresh(state, id, now_ms));
         self.stacks.extend(state.stacks().map(|stack| (stack.name.clone(), 0)));
@@ -192,6 +209,11 @@ impl Table {
             self.stacks.insert(stack.name.clone(), 0);
         }
     }
+}
+
+fn reopen(service: &v1::Service, time_ms: u64) -> Op {
+    let verdict = Some(v1::Verdict { state: VerdictState::Progressing.into(), time_ms, ..Default::default() });
+    Op::SetServiceVerdict(v1::SetServiceVerdict { service_id: service.id.clone(), spec_version: service.spec_version, verdict })
 }
 
 fn serving_verdict(time_ms: u64) -> v1::Verdict {

@@ -1,5 +1,7 @@
 //! Verdicts from real states: what the leader stores, and what a waiting client makes of it.
 
+mod releases;
+
 use std::collections::BTreeSet;
 
 use rcon_proto::{
@@ -164,6 +166,18 @@ fn a_closed_published_port_fails_only_if_earlier_tasks_listened_on_theirs() {
         site.listen(ports, missing);
         site.replace_task(|spec| spec.endpoint.as_mut().unwrap().ports[0].target = 81);
         site.listen(&[80], &[81]);
+        assert_eq!(site.judge().0, expected);
+    }
+}
+
+#[test]
+fn a_further_published_port_may_be_closed_but_not_one_that_was_open() {
+    for (open, closed, expected) in [(80, 81, VerdictState::Serving), (81, 80, VerdictState::Failed)] {
+        let mut site = Site::new(service_spec("web", &[], Some(8080)));
+        site.listen(&[80], &[]);
+        let further = v1::ServicePort { protocol: "tcp".to_owned(), target: 81, published: 8081, ..Default::default() };
+        site.replace_task(|spec| spec.endpoint.as_mut().unwrap().ports.push(further));
+        site.listen(&[open], &[closed]);
         assert_eq!(site.judge().0, expected);
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn judge(state: &State, id: ServiceId, view: &v1::ServiceView, clock:
 pub(super) fn server_errors(state: &State, id: ServiceId, view: &v1::ServiceView, clock: &mut Clock) -> Option<Judgement> {
     let service = view.service.as_ref().filter(|_| view.converged && view.desired_tasks > 0)?;
     let (spec, name) = (service.spec.as_ref().filter(|spec| !spec.routes.is_empty())?, name(service));
-    if service.had_server_errors || !(service.has_served || service.previous_has_served) {
+    if service.had_server_errors {
         return None;
     }
     if state.has_server_errors(id) {
@@ -108,7 +108,7 @@ fn of_routes(state: &State, id: ServiceId, spec: &v1::ServiceSpec, clock: &mut C
     judgement
 }
 
-/// A published TCP port on which no task listens, if earlier tasks listened on a published one and did not lack this one.
+/// A published TCP port on which no task listens, if earlier tasks listened on it, or on another published one while these listen on none.
 fn lost_port(state: &State, id: ServiceId, service: &v1::Service) -> Option<u32> {
     let mut closed: BTreeSet<u32> = targets(&service.ports).collect();
     closed.retain(|port| observed::serving(state, id).all(|task| task.listening().is_some_and(|report| report.missing.contains(port))));
@@ -118,7 +118,10 @@ fn lost_port(state: &State, id: ServiceId, service: &v1::Service) -> Option<u32>
         targets(&endpoint.ports).any(|port| report.ports.contains(&port)).then_some(report)
     });
     let earlier: Vec<&v1::ListeningPorts> = earlier.collect();
-    closed.into_iter().find(|port| earlier.iter().any(|report| !report.missing.contains(port)))
+    let are_all_closed = targets(&service.ports).all(|port| closed.contains(&port));
+    let is_lost =
+        |port: &u32| earlier.iter().any(|report| report.ports.contains(port) || (are_all_closed && !report.missing.contains(port)));
+    closed.into_iter().find(is_lost)
 }
 
 fn targets(ports: &[v1::ServicePort]) -> impl Iterator<Item = u32> {

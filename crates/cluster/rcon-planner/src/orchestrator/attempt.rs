@@ -163,6 +163,7 @@ fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
     let start_ms = match (task.assigned_ms, origin(task).cause()) {
         // A task that replaces none may wait for a node however long it takes.
         (0, TaskCause::New) => return None,
+        (0, TaskCause::Update) => task.created_ms.max(context.jobs_ended_ms()?),
         (0, _) => task.created_ms,
         // The leader that assigned it may have a slower clock than the one that created it.
         (assigned_ms, _) => assigned_ms.max(task.created_ms),

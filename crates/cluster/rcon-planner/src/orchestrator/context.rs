@@ -10,7 +10,7 @@ use rcon_state::{Slot, State};
 use rcon_types::{ServiceId, TemplateId};
 
 use crate::{
-    constraint,
+    constraint, dependencies,
     scheduler::takes_tasks,
     spec::{self, Rollout},
     volumes,
@@ -49,6 +49,7 @@ pub(crate) struct Context<'a> {
     has_platform: OnceCell<bool>,
     /// The earlier template with which a scheduled run has begun.
     run_template: OnceCell<Option<TemplateId>>,
+    jobs_ended_ms: OnceCell<Option<u64>>,
 }
 
 impl<'a> Context<'a> {
@@ -67,6 +68,7 @@ impl<'a> Context<'a> {
             waiting_reason,
             has_platform: OnceCell::new(),
             run_template: OnceCell::new(),
+            jobs_ended_ms: OnceCell::new(),
         })
     }
 
@@ -111,7 +113,18 @@ impl<'a> Context<'a> {
 
     /// When the update has failed if it is still held. `None` if it is not held, or has no deadline.
     pub fn hold_deadline_ms(&self) -> Option<u64> {
-        self.rollout.deadline_ms.filter(|_| self.is_held()).map(|deadline| self.service.updated_ms.saturating_add(deadline))
+        let deadline_ms = self.rollout.deadline_ms.filter(|_| self.is_held())?;
+        Some(self.service.updated_ms.max(self.jobs_ended_ms()?).saturating_add(deadline_ms))
+    }
+
+    /// The deadline of an update that has yet to begin counts from the end of the jobs that it depends on, which have their own.
+    /// `None` while one of them runs.
+    pub fn jobs_ended_ms(&self) -> Option<u64> {
+        *self.jobs_ended_ms.get_or_init(|| {
+            let is_update = !self.spec.mode().is_job() && self.service.change() == v1::ServiceChange::Update;
+            let may_wait = is_update && dependencies::awaited(self.state, self.template).is_some();
+            if may_wait { dependencies::jobs_ended_ms(self.state, self.spec) } else { Some(0) }
+        })
     }
 
     /// Whether a task that has yet to start may do so: it is current, or keeps its slot going while the update is held.

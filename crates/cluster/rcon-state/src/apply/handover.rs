@@ -22,6 +22,7 @@ use crate::{
 impl Transition {
     /// Frees the ports and the routes of a service. [`Self::begin_handovers`] removes it, unless it lends a route.
     pub(super) fn remove_or_retire(&mut self, id: ServiceId, change: &v1::ReleaseChange) -> Result<(), Halt> {
+        let can_run_beside_successor = |spec: &v1::ServiceSpec| spec.task.iter().all(|task| task.can_overlap(spec.endpoint.as_ref()));
         let may_lend = |old: &&v1::Service| !old.mesh_routes.is_empty() && old.spec.as_ref().is_some_and(can_run_beside_successor);
         let Some(old) = self.state.service(id).filter(may_lend).filter(|_| !change.removes_stack) else {
             return self.remove_service(&id.to_bytes());
@@ -54,13 +55,16 @@ impl Transition {
             let id: ServiceId = convert::id("service_id", &write.service_id)?;
             let Some(old) = self.state.service(id) else { continue };
             let mut service = v1::Service { handovers: Vec::new(), ..old.clone() };
+            let mut has_baseline = old.has_served || old.previous_has_served;
             for route in routes(old) {
                 let Some(from) = before.service_with_requests(route.key()).filter(|from| *from != id) else { continue };
                 let (host, path, from_service_id) = (route.host.clone(), route.path.clone(), convert::id_bytes(from));
                 service.handovers.push(v1::RouteHandover { host, path, from_service_id });
                 let has_errors =
                     |other: &v1::Service| if other.has_served { before.has_server_errors(from) } else { other.had_server_errors };
-                service.had_server_errors |= before.service(from).is_some_and(has_errors);
+                // A taker that has never served is compared with its lenders alone.
+                service.had_server_errors = (has_baseline && service.had_server_errors) || before.service(from).is_some_and(has_errors);
+                has_baseline = true;
             }
             if before.service(id).is_some_and(|old| old.is_retiring) {
                 // It returns, and its specification without routes is nothing to roll back to.
@@ -181,16 +185,6 @@ impl Transition {
         all.sort_by(|one, other| key(one).cmp(&key(other)));
         if all.is_empty() { Vec::from_iter(idle) } else { all }
     }
-}
-
-/// Two services must not write the same data, and the successor could not start while a host's port, an address or a device is held.
-fn can_run_beside_successor(spec: &v1::ServiceSpec) -> bool {
-    let mut ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let mut networks = spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.networks);
-    !spec.has_data()
-        && ports.all(|port| port.mode() != v1::PublishMode::Host)
-        && networks.all(|network| network.ipv4.is_empty() && network.ipv6.is_empty())
-        && spec.task.iter().flat_map(|task| &task.reservations).all(|reserved| reserved.devices.is_empty())
 }
 
 fn routes(service: &v1::Service) -> &[v1::Route] {

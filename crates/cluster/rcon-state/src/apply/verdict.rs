@@ -40,7 +40,10 @@ impl Transition {
     pub(super) fn write_verdict(&mut self, id: ServiceId, verdict: Option<v1::Verdict>) {
         let Some(old) = self.state.service(id).filter(|old| old.verdict != verdict).cloned() else { return };
         let (has_served, status) = (old.has_served || is_serving(verdict.as_ref()), old.status.clone());
-        self.write_status(id, v1::Service { verdict, has_served, ..old }, status);
+        // A release that has a serving service judged again is not to blame for the errors that it has now.
+        let is_judged_again = self.releasing.is_some() && is_serving(old.verdict.as_ref());
+        let had_server_errors = if is_judged_again { self.state.has_server_errors(id) } else { old.had_server_errors };
+        self.write_status(id, v1::Service { verdict, has_served, had_server_errors, ..old }, status);
     }
 
     /// A verdict that has had this state since this entry.

@@ -16,7 +16,8 @@ impl Transition {
         for (id, old) in self.state.workloads.services.clone() {
             let has_served = !self.keeps_rollback_target(&old, old.spec.as_ref()) && !self.has_only_failed(id, &old);
             let previous_has_served = old.previous_spec.is_some() && old.change() != ServiceChange::Rollback;
-            let service = v1::Service { has_served, previous_has_served, routes_unconfirmed_ms: 0, ..(*old).clone() };
+            let service =
+                v1::Service { has_served, previous_has_served, had_server_errors: true, routes_unconfirmed_ms: 0, ..(*old).clone() };
             self.write_status(id, service, old.status.clone());
         }
     }

@@ -2,10 +2,11 @@
 
 use clap::Args as ClapArgs;
 use rcon_compat::service::service_row;
-use rcon_proto::v1;
+use rcon_proto::{reachability::summarize, v1};
+use rcon_rpc::{status_to_failure, tonic::Code};
 use rcon_rules::text::printable;
 
-use super::{client, state, wait::paths};
+use super::{client, state};
 use crate::{
     connect::Agent,
     output::{Column, ListFormat, list, warnings},
@@ -66,8 +67,19 @@ pub async fn show(agent: &Agent, format: &ListFormat, services: &[v1::ServiceVie
     }
     let code = list(format, &COLUMNS, &rows)?;
     warnings(&problems);
-    if is_table {
-        warnings(&Box::pin(paths::warnings(agent, services.iter().map(client::id).collect(), false)).await);
+    if is_table && !services.is_empty() {
+        warnings(&Box::pin(missing_paths(agent, services.iter().map(client::id).collect())).await);
     }
     Ok(code)
+}
+
+/// A warning for each reason why the services with these ids lack a path between nodes.
+async fn missing_paths(agent: &Agent, services: Vec<String>) -> Vec<String> {
+    let warning = |missing: v1::Trouble| format!("some connections will hang: {}\n  hint: {}", missing.text, missing.hint);
+    match agent.doctor().check_paths(v1::CheckPathsRequest { services, ..Default::default() }).await {
+        Ok(check) => summarize(&check.into_inner().missing).into_iter().map(warning).collect(),
+        // A service was removed meanwhile.
+        Err(status) if status.code() == Code::NotFound => Vec::new(),
+        Err(status) => vec![format!("the paths between the nodes were not checked: {}", status_to_failure(status).message)],
+    }
 }

@@ -65,6 +65,16 @@ fn tasks_that_a_change_keeps_are_not_monitored_again_but_a_new_leader_awaits_the
 }
 
 #[test]
+fn a_change_does_not_wait_for_the_young_tasks_that_it_keeps_if_the_service_has_served() {
+    for (has_served, since, crashes, waits) in [(true, 58, 1, false), (false, 58, 0, true), (true, 60, 0, true), (true, 58, 2, true)] {
+        let seen = view(true, None, |service| (service.has_served, service.updated_ms) = (has_served, 59_000));
+        let mut tasks = running_since(since);
+        tasks[0].task.as_mut().unwrap().origin.as_mut().unwrap().crashes = crashes;
+        assert_eq!(verdicts(&seen, &tasks, [60]) != [Judgement::Serving], waits, "{has_served}, {since}, {crashes}");
+    }
+}
+
+#[test]
 fn an_update_ends_when_the_planner_says_so() {
     let verdict = |converged, state| first_verdict(&view(converged, Some(state), |_| {}));
     assert_eq!(verdict(true, UpdateState::Updating), Judgement::Verifying(None));

@@ -1,6 +1,5 @@
 //! Waiting for the leader's verdict, with progress on standard output. The managers decide; this only prints.
 
-pub mod paths;
 mod poller;
 mod screen;
 
