@@ -6,36 +6,43 @@ use rcon_proto::v1;
 use rcon_rpc::{Channel, status_to_failure, v1::images_client::ImagesClient};
 use rcon_rules::text::printable;
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, registry::ImageParts};
 use tokio::time::timeout;
 
 use super::{choice::image_of, concurrently};
 use crate::{limits::LOADED_IMAGE_SEARCH, shared::Shared};
 
-/// Copies those new images of `specs` that no registry has to the managers. It fails if a build is gone.
+/// Copies those new images of `specs` that no registry has to the managers. It fails if one of them is gone that a deploy has built,
+/// or whose digest is in `local`.
 ///
 /// Too few copies are a warning: the service can run from those that exist, and the managers keep trying.
-pub(crate) async fn secure(shared: &Shared, before: &State, specs: &[&v1::ServiceSpec]) -> Result<Vec<String>, Failure> {
+pub(crate) async fn secure(
+    shared: &Shared,
+    before: &State,
+    specs: &[&v1::ServiceSpec],
+    local: &BTreeSet<String>,
+) -> Result<Vec<String>, Failure> {
     let Ok(channel) = shared.daemon() else { return Ok(Vec::new()) };
     let copied =
-        concurrently(new_images(before, specs), |(image, is_built)| copy(ImagesClient::new(channel.clone()), image, is_built)).await;
+        concurrently(new_images(before, specs, local), |(image, is_local)| copy(ImagesClient::new(channel.clone()), image, is_local)).await;
     copied.into_values().filter_map(Result::transpose).collect()
 }
 
-/// The pinned images that their services do not have yet, each with `has_built_image`.
-fn new_images(before: &State, specs: &[&v1::ServiceSpec]) -> BTreeSet<(String, bool)> {
+/// The pinned images that their services do not have yet, each with whether it is known that only nodes have it.
+fn new_images(before: &State, specs: &[&v1::ServiceSpec], local: &BTreeSet<String>) -> BTreeSet<(String, bool)> {
+    let is_local = |image: &str| ImageParts::of(image).digest.is_some_and(|digest| local.contains(digest));
     let current = |name: &str| image_of(before.service(before.service_by_name(name)?)?.spec.as_ref()?);
     let mut images = BTreeSet::new();
     for spec in specs {
         let image = image_of(spec).filter(|image| image.contains('@') && Some(*image) != current(&spec.name));
-        images.extend(image.map(|image| (image.to_owned(), spec.has_built_image)));
+        images.extend(image.map(|image| (image.to_owned(), spec.has_built_image || is_local(image))));
     }
     images
 }
 
 /// Returns a warning.
-async fn copy(mut client: ImagesClient<Channel>, image: String, is_built: bool) -> Result<Option<String>, Failure> {
-    if !is_built {
+async fn copy(mut client: ImagesClient<Channel>, image: String, is_local: bool) -> Result<Option<String>, Failure> {
+    if !is_local {
         let request = v1::ResolveImageRequest { image: image.clone(), search: v1::ImageSearch::Nodes.into(), ..Default::default() };
         let found = timeout(LOADED_IMAGE_SEARCH, Box::pin(client.resolve(request))).await;
         if !matches!(found, Ok(Ok(found)) if found.get_ref().is_local_build) {

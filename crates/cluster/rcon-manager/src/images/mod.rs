@@ -15,7 +15,7 @@ use rcon_proto::v1;
 use rcon_state::State;
 use rcon_types::{
     Failure,
-    registry::{check_image, registry_host},
+    registry::{ImageParts, check_image, registry_host},
 };
 
 pub(crate) use self::copies::secure;
@@ -30,6 +30,8 @@ use crate::{limits::IMAGE_LOOKUPS, shared::Shared};
 pub(crate) struct Pinned {
     /// The client has to build the image. Until then the service keeps the one that it has under that tag, if any.
     pub needs_build: bool,
+    /// The digest of an image that only nodes have. [`secure`] needs it, since a prune may remove the image meanwhile.
+    pub local_digest: Option<String>,
     pub warnings: Vec<String>,
 }
 
@@ -125,9 +127,10 @@ impl<'a> Wanted<'a> {
             if let Some(current) = current {
                 current.apply(spec, None);
             }
-            return Ok(Pinned { needs_build: true, warnings: Vec::new() });
+            return Ok(Pinned { needs_build: true, ..Pinned::default() });
         };
-        Ok(Pinned { needs_build: false, warnings: image.apply(spec, current.as_ref()) })
+        let local_digest = ImageParts::of(&image.reference).digest.filter(|_| image.is_local_build).map(str::to_owned);
+        Ok(Pinned { needs_build: false, local_digest, warnings: image.apply(spec, current.as_ref()) })
     }
 
     /// None if the service gets no warning about its image's volumes. Scaling does not repeat them.

@@ -114,10 +114,21 @@ impl Transfers {
     }
 
     /// Whether `resolved` is a node's image that may be older than `current`. Tags on nodes are not kept in step.
-    pub fn may_precede<'a>(&'a self, resolved: &'a Resolved, current: &'a ImageName) -> BoxFuture<'a, bool> {
+    pub fn may_precede<'a>(
+        &'a self,
+        resolved: &'a Resolved,
+        current: &'a ImageName,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let Some(copy) = resolved.copy.filter(|_| Some(resolved.digest) != current.digest) else { return false };
-            self.inner.cluster_image(current).await.is_some_and(|current| !copy.succeeds(&current))
+            if let Some(current) = self.inner.cluster_image(current).await {
+                return !copy.succeeds(&current);
+            }
+            // The ages cannot be compared. The copy replaces only an image that is lost, as after the restore of a backup.
+            let Some(error) = &resolved.registry_error else { return false };
+            !is_absent(current, error)
+                || !self.inner.resolve_at_registry(current, credentials).await.is_err_and(|why| is_absent(current, &why))
         })
     }
 
@@ -224,6 +235,15 @@ fn is_build(name: &ImageName, digests: &[RepositoryDigest]) -> bool {
     !digests.iter().any(|known| known.repository == *name.reference.repository())
 }
 
+/// Whether `error` says that the registry has no such name. Docker Hub denies access to a repository that does not exist.
+fn is_absent(name: &ImageName, error: &ImageError) -> bool {
+    match error {
+        ImageError::Pull { source: RegistryError::Missing(_), .. } => true,
+        ImageError::Pull { source: RegistryError::Denied(_), .. } => name.reference.repository().host() == DEFAULT_HOST,
+        _ => false,
+    }
+}
+
 /// Which holder of a tag stands in for its registry. A copy that was pulled or pushed only tells what the tag meant at that time.
 fn build_among(own: Option<NodeImage>, peer: Option<NodeImage>) -> Option<NodeImage> {
     let newer = peer.filter(|peer| peer.is_build && own.is_none_or(|own| peer.created_ms > own.created_ms));
@@ -262,6 +282,19 @@ mod tests {
         ] {
             let [own, peer] = [own, peer].map(|holder| holder.map(|(created_ms, kind)| image("any", created_ms, kind)));
             assert_eq!(build_among(own, peer).map(|image| image.created_ms), expected, "{own:?} and {peer:?}");
+        }
+    }
+
+    #[test]
+    fn an_outage_or_a_private_registrys_denial_does_not_show_that_an_image_is_lost() {
+        for (name, source, expected) in [
+            ("r.lan/web", RegistryError::Missing(String::new()), true),
+            ("r.lan/web", RegistryError::Denied(String::new()), false),
+            ("team/web", RegistryError::Denied(String::new()), true),
+            ("team/web", RegistryError::Unreachable(String::new()), false),
+        ] {
+            let error = ImageError::Pull { image: name.to_owned(), host: String::new(), source };
+            assert_eq!(is_absent(&name.parse().unwrap(), &error), expected, "{error:?}");
         }
     }
 

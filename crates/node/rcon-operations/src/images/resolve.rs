@@ -37,7 +37,7 @@ impl Images {
             self.prefer_index(&name, current.as_ref(), &mut resolved);
             reference = format!("{}@{}", name.reference, resolved.digest);
             if let Some(current) = &current
-                && self.transfers.may_precede(&resolved, current).await
+                && self.transfers.may_precede(&resolved, current, credentials.as_ref()).await
             {
                 let why = format!("the cluster's copy `{reference}` may be older than the service's image");
                 let failure =

@@ -13,7 +13,7 @@ use rcon_compose::{Dockerfile, is_remote_context};
 use rcon_proto::v1;
 use rcon_types::{ByteSize, text::read_bytes};
 
-use super::{buildx::BuildxFlags, client, context::Context, inputs::Inputs, secret, ssh, tags};
+use super::{buildx::BuildxFlags, client, context::Context, inputs::Inputs, secret, ssh};
 use crate::{
     connect::Agent,
     output::{line, warnings},
@@ -125,12 +125,11 @@ struct StepLimits {
 }
 
 /// Runs the verb. It exits with 125 if the command line names nothing to build, and with 1 if the build fails.
-pub async fn run(args: Args, builder: &Agent, connected: &Agent) -> Outcome {
+pub async fn run(args: Args, builder: &Agent) -> Outcome {
     let (mut head, context) = args.prepare().map_err(Report::of_run)?;
     let inputs = args.inputs(context, &mut head).map_err(Report::of_run)?;
     let is_quiet = args.quiet || matches!(args.progress.as_deref(), Some("quiet" | "none"));
     let done = Box::pin(client::build(builder, head, inputs, is_quiet)).await?.done;
-    warnings(&tags::hidden_results(connected, &done).await);
     if let Some(path) = &args.iidfile {
         fs::write(path, &done.id).map_err(|error| local(format!("could not write the image's id to `{}`", path.display()), &error))?;
     }

@@ -12,7 +12,6 @@ mod private;
 mod prune;
 mod secret;
 mod ssh;
-mod tags;
 mod upload;
 mod used;
 
@@ -34,9 +33,7 @@ impl Builder {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
-            Self::Build(args) => {
-                Box::pin(args.run(agent, async |args: command::Args, node: &Agent| command::run(args, node, agent).await)).await
-            }
+            Self::Build(args) => Box::pin(args.run(agent, command::run)).await,
             Self::Prune(args) => args.run(agent, prune::run).await,
         }
     }

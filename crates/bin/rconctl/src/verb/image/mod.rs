@@ -84,9 +84,7 @@ impl Image {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
-            Self::Build(args) => {
-                Box::pin(args.run(agent, async |args: build::Args, node: &Agent| build::run(args, node, agent).await)).await
-            }
+            Self::Build(args) => Box::pin(args.run(agent, build::run)).await,
             Self::History(args) => history::run(args, agent).await,
             Self::Import(args) => import::run(args, agent).await,
             Self::Inspect(args) => inspect::run(args, agent).await,
