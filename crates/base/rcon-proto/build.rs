@@ -42,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut config = prost_build::Config::new();
     // A leader holds several copies of each task, most of them without these.
     config.boxed(".rcon.v1.TaskStatus.listening").boxed(".rcon.v1.TaskOrigin.listen_wait");
+    config.extern_path(".rcon.v1.SavedService", "crate::v1::SavedService");
     config.skip_debug(secret).bytes(["."]).btree_map(["."]).compile_fds(descriptors)?;
     Ok(())
 }

@@ -29,6 +29,7 @@ mod redacted;
 pub mod relays;
 pub mod replication;
 pub mod routes;
+mod saved_service;
 pub mod secrets;
 mod service_field;
 pub mod services;
@@ -37,6 +38,8 @@ pub mod volumes;
 /// The generated messages.
 #[allow(missing_docs, clippy::all)]
 pub mod v1 {
+    pub use crate::saved_service::{SavedService, SavedServiceFields};
+
     include!(concat!(env!("OUT_DIR"), "/rcon.v1.rs"));
 }
 

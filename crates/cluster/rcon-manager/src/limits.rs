@@ -188,8 +188,10 @@ pub const CHECK_ROUNDS: usize = 16;
 pub const RELEASE_RETRIES: usize = 20;
 /// A release is planned again if its preparation took longer than this.
 pub const STALE_PLAN: Duration = Duration::from_millis(250);
-/// The longest that a release waits for the run of a scheduled job.
-pub const SCHEDULED_RUN_WAIT: Duration = Duration::from_secs(3600);
+/// The longest that a release waits for a run that no verdict limits: that of a scheduled job, or of one that has completed before.
+pub const JOB_RUN_WAIT: Duration = Duration::from_secs(3600);
+/// The longest that a release waits for the retry of a job that has failed. One in a crash loop ends sooner.
+pub const JOB_RETRY_WAIT: Duration = Duration::from_secs(30);
 
 /// The most orders and other jobs for certificates that the leader runs at one time.
 pub const CERTIFICATE_JOBS: usize = 32;

@@ -140,8 +140,9 @@ async fn pin(
         return Err(Failure::new(FailureKind::InvalidArgument, "the image has to be built").hint("build it first, and send it as `built`"));
     }
     decide(&state, asked)?;
+    let local = pinned.iter().filter_map(|pinned| pinned.local_digest.clone()).collect();
     let mut warnings = pinned.map(|pinned| pinned.warnings).unwrap_or_default();
-    warnings.extend(crate::images::secure(shared, &state, &[&*asked]).await?);
+    warnings.extend(crate::images::secure(shared, &state, &[&*asked], &local).await?);
     Ok(warnings)
 }
 

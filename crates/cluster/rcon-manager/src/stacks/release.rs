@@ -1,6 +1,6 @@
 //! Carries out a deploy or a rollback: takes a ticket, plans, waits for jobs, prepares images and networks, and commits.
 
-use std::{mem::take, sync::Arc};
+use std::{collections::BTreeSet, mem::take, sync::Arc};
 
 use rcon_proto::{
     Bytes, Message, batches,
@@ -51,16 +51,17 @@ pub(super) async fn deploy(call: Call, mut stream: Streaming<v1::DeployRequest>)
     deploy::accept(&mut request, &options.stack)?;
     let state = call.shared.replica.read().await?;
     let images = rcon_spawn::boxed(images::pin(&call.shared, &state, &mut request.services, &request.logins)).await;
+    let local: BTreeSet<String> = images.iter().flatten().filter_map(|pinned| pinned.local_digest.clone()).collect();
     let desired = Desired { options: options.clone(), request, images };
     let planner: Planner = Arc::new(move |state: &State| deploy::plan(state, &desired, rcon_clock::now_ms()));
-    rcon_spawn::boxed(run(&call, &options, planner, "deployed")).await
+    rcon_spawn::boxed(run(&call, &options, planner, &local, "deployed")).await
 }
 
 pub(super) async fn roll_back(call: Call, request: v1::RollbackRequest) -> Result<(), Failure> {
     let (to, options) = (request.to, begin(&call, request.options).await?);
     let planned = options.clone();
     let planner: Planner = Arc::new(move |state: &State| rollback::plan(state, &planned, to, rcon_clock::now_ms()));
-    rcon_spawn::boxed(run(&call, &options, planner, "rolled back")).await
+    rcon_spawn::boxed(run(&call, &options, planner, &BTreeSet::new(), "rolled back")).await
 }
 
 /// Stores the failure of the current release, together with its automatic rollback if there is one. Does nothing if the stack no longer
@@ -110,8 +111,8 @@ async fn begin(call: &Call, options: Option<v1::ReleaseOptions>) -> Result<v1::R
     Ok(options)
 }
 
-/// `verb` completes "the stack was not".
-async fn run(call: &Call, options: &v1::ReleaseOptions, planner: Planner, verb: &str) -> Result<(), Failure> {
+/// `local` are the digests of the images that only nodes have. `verb` completes "the stack was not".
+async fn run(call: &Call, options: &v1::ReleaseOptions, planner: Planner, local: &BTreeSet<String>, verb: &str) -> Result<(), Failure> {
     let (shared, started) = (&*call.shared, Instant::now());
     let (mut conflicts, mut is_prepared, mut is_encrypted) = (0, false, false);
     loop {
@@ -136,7 +137,7 @@ async fn run(call: &Call, options: &v1::ReleaseOptions, planner: Planner, verb: 
         }
         if !take(&mut is_prepared) {
             let (since, encryptions) = (Instant::now(), if is_encrypted { &[][..] } else { &plan.encryptions[..] });
-            rcon_spawn::boxed(prepare(call, &state, &plan, encryptions)).await?;
+            rcon_spawn::boxed(prepare(call, &state, &plan, local, encryptions)).await?;
             is_prepared = !encryptions.is_empty() || since.elapsed() > STALE_PLAN;
             is_encrypted = true;
             if is_prepared {
@@ -198,9 +199,9 @@ async fn wait(call: &Call, jobs: &[RunningJob], started: Instant) -> Result<(), 
 }
 
 /// The steps before the commit. They replace no task.
-async fn prepare(call: &Call, state: &State, plan: &Plan, encryptions: &[Encryption]) -> Result<(), Failure> {
+async fn prepare(call: &Call, state: &State, plan: &Plan, local: &BTreeSet<String>, encryptions: &[Encryption]) -> Result<(), Failure> {
     let specs: Vec<&v1::ServiceSpec> = plan.objects.iter().filter_map(|planned| planned.spec.as_ref()).collect();
-    let mut warnings = images::secure(&call.shared, state, &specs).await?;
+    let mut warnings = images::secure(&call.shared, state, &specs, local).await?;
     for Encryption { network, is_requested } in encryptions {
         call.send(v1::DeployUpdate { objects: vec![network.clone()], ..Default::default() }).await?;
         let request = v1::EncryptNetworkRequest { network: network.name.clone(), keep_plain: network.action() == ObjectAction::KeepPlain };

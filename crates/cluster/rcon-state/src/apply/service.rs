@@ -39,6 +39,7 @@ impl Transition {
             created_ms: self.time_ms,
             spec: service.spec.clone(),
             status: service.status.clone(),
+            had_server_errors: self.state.follows(Rule::Releases),
             ..v1::Service::default()
         };
         self.record_change(None, new.spec.as_ref());
