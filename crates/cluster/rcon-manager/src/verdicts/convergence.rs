@@ -36,7 +36,7 @@ pub(super) fn judge(view: &v1::ServiceView, tasks: &[v1::TaskView], clock: &mut 
         return exhausted(view, tasks, name);
     }
     if !view.converged {
-        let stalled = update.filter(|_| !is_settling(view, spec, tasks, clock) && clock.lasts(Condition::Settled, SETTLING_MS));
+        let stalled = update.filter(|_| !is_settling(spec, tasks, clock) && clock.lasts(Condition::Settled, SETTLING_MS));
         return stalled.map_or(Judgement::Converging, |update| {
             Judgement::Failed(unconverged(view, name, first_problem(tasks).or_else(|| Some(printable(&update.message)))))
         });
@@ -110,7 +110,7 @@ fn is_skipped_run(service: &v1::Service) -> bool {
 
 /// Whether tasks are still coming or going, or wait for their dependencies. Each slot is given one restart, as after a reboot.
 /// Further ones are no progress, or a crash loop would never end.
-fn is_settling(view: &v1::ServiceView, spec: &v1::ServiceSpec, tasks: &[v1::TaskView], clock: &mut Clock) -> bool {
+fn is_settling(spec: &v1::ServiceSpec, tasks: &[v1::TaskView], clock: &mut Clock) -> bool {
     let on_nodes = |are_down: bool| {
         tasks.iter().filter(move |view| (view.node_state() == v1::NodeState::Down) == are_down).flat_map(|view| &view.task)
     };
