@@ -1,4 +1,4 @@
-//! The state of each service, from its tasks, its update and its routes. The page, `service ls` and the commands that wait all use it.
+//! The state of each service, from its tasks, its update and its routes. The page and `service ls` use it.
 
 use std::collections::HashMap;
 

@@ -9,7 +9,7 @@ use rcon_proto::{
     v1::{self, ServiceChange, TaskCause, UpdateState},
 };
 use rcon_rules::text::printable;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::Failure;
 
 use super::{
     clock::{Clock, Condition},
@@ -165,7 +165,5 @@ fn exhausted(view: &v1::ServiceView, tasks: &[v1::TaskView], name: &str) -> Judg
         cause = Some(format!("{}: exited with code 0", printable(&completed.name)));
         hint = format!("if it is meant to finish, create it with the mode `replicated-job` or `global-job`; otherwise {hint}");
     }
-    let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(hint);
-    failure.causes.extend(cause);
-    Judgement::Failed(failure)
+    Judgement::Failed(Failure { causes: cause.into_iter().collect(), ..failure(message, hint) })
 }

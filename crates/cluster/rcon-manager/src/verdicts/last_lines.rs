@@ -13,6 +13,7 @@ use rcon_state::{Slot, State};
 use rcon_types::{Failure, ServiceId};
 use tokio::time::timeout;
 
+use super::stalls::crashes;
 use crate::{services::tasks, shared::Shared};
 
 /// Enough for the message above a usual stack trace.
@@ -40,7 +41,7 @@ pub(super) fn failed_task(state: &State, id: ServiceId, spec_version: u64, or_se
 
 /// A current task that has failed as its predecessor did.
 pub(super) fn repeated_crash(tasks: &[v1::TaskView]) -> Option<&v1::TaskView> {
-    let is_repeated = |task: &v1::Task| task.state() == TaskState::Failed && task.origin.as_ref().is_some_and(|origin| origin.crashes > 0);
+    let is_repeated = |task: &v1::Task| task.state() == TaskState::Failed && crashes(task) > 0;
     tasks.iter().find(|view| view.current && view.task.as_ref().is_some_and(is_repeated))
 }
 

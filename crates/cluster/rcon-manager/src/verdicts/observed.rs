@@ -26,9 +26,8 @@ pub(super) fn verdict_state(verdict: Option<&v1::Verdict>) -> VerdictState {
 pub(super) fn tasks(state: &State, id: ServiceId) -> Vec<(TaskId, v1::TaskView)> {
     let Some(service) = state.service(id) else { return Vec::new() };
     let is_settled = |slot: Slot, task: &v1::Task| {
-        let is_up = task.node().and_then(|node| state.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down);
         let is_alone = || state.tasks_of_slot(id, slot).filter(|(_, task)| task.is_active()).count() <= 1;
-        task.state() == v1::TaskState::Complete || (task.is_serving() && is_up && is_alone())
+        task.state() == v1::TaskState::Complete || (gets_traffic(state, task) && is_alone())
     };
     // A replacement that was rolled back is passed over where the task that it was to replace still runs.
     let newest = |slot: Slot| {
@@ -55,9 +54,11 @@ pub(super) fn tasks(state: &State, id: ServiceId) -> Vec<(TaskId, v1::TaskView)>
 
 /// The tasks that get traffic.
 pub(super) fn serving(state: &State, id: ServiceId) -> impl Iterator<Item = &v1::Task> {
-    let is_up =
-        move |task: &v1::Task| task.node().and_then(|node| state.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down);
-    state.tasks_of_service(id).map(|(_, task)| task).filter(move |task| task.is_serving() && is_up(task))
+    state.tasks_of_service(id).map(|(_, task)| task).filter(move |task| gets_traffic(state, task))
+}
+
+fn gets_traffic(state: &State, task: &v1::Task) -> bool {
+    task.is_serving() && task.node().and_then(|node| state.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down)
 }
 
 /// Each port once for each task that gets traffic for it without listening on it.

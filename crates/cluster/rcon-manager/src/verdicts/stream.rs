@@ -143,8 +143,11 @@ impl End<'_> {
     }
 
     fn serving(&self) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
-        let serving = self.members.iter().filter(|member| member.state == VerdictState::Serving);
-        serving.filter_map(|member| Some((member.id, self.state.service(member.id)?)))
+        self.services(|member| member.state == VerdictState::Serving)
+    }
+
+    fn services(&self, is_wanted: fn(&Member) -> bool) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
+        self.members.iter().filter(move |member| is_wanted(member)).filter_map(|member| Some((member.id, self.state.service(member.id)?)))
     }
 
     /// With `waits`, certificates first get time to be issued.
@@ -164,9 +167,7 @@ impl End<'_> {
     /// Of the tasks that the change has stopped with requests in progress, of those that run, and of those on nodes that are down.
     fn task_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for (id, service) in
-            self.members.iter().filter(|member| member.is_changed).filter_map(|member| Some((member.id, self.state.service(member.id)?)))
-        {
+        for (id, service) in self.services(|member| member.is_changed) {
             let is_recent = |task: &v1::Task| task.status.as_ref().is_some_and(|status| status.time_ms >= service.updated_ms);
             let stopped = self.state.tasks_of_service(id).filter(|(_, task)| task.has_unfinished_requests() && is_recent(task));
             let stopped: Vec<v1::TaskView> = stopped.map(|(id, task)| tasks::view(&self.state, id, task)).collect();
@@ -193,10 +194,8 @@ impl End<'_> {
         let description = state.node(self.shared.identity.node_id()).and_then(|node| node.description.as_ref());
         let manager =
             description.and_then(|description| description.control_address.parse::<SocketAddr>().ok()).map(|address| address.ip());
-        for member in self.members.iter().filter(|_| self.is_release) {
-            if let Some(service) = state.service(member.id).filter(|service| !service.ports.is_empty()) {
-                lines.extend(port_lines(&rcon_planner::view(state, service), &observed::closed_ports(state, member.id), manager));
-            }
+        for (id, service) in self.services(|_| true).filter(|(_, service)| self.is_release && !service.ports.is_empty()) {
+            lines.extend(port_lines(&rcon_planner::view(state, service), &observed::closed_ports(state, id), manager));
         }
         lines.extend(routes.lines());
         lines

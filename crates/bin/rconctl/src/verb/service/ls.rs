@@ -11,7 +11,6 @@ use crate::{
     connect::Agent,
     output::{Column, ListFormat, list, warnings},
     report::Outcome,
-    verb::route,
 };
 
 /// The table of services.
@@ -47,11 +46,7 @@ pub async fn show(agent: &Agent, format: &ListFormat, services: &[v1::ServiceVie
     let mut problems = Vec::new();
     // Scripts that poll other fields do not make the manager list tasks.
     if is_table || ["json", "State", "Error", "Hint"].into_iter().any(|word| template.contains(word)) {
-        let read = async {
-            let routes = if services.iter().any(state::has_routes) { route::views(agent).await? } else { Vec::new() };
-            state::read(agent, services, &routes).await
-        };
-        let states = Box::pin(read).await.unwrap_or_else(|report| {
+        let states = Box::pin(state::read(agent, services)).await.unwrap_or_else(|report| {
             problems.push(format!("the states of the services are unknown: {}", report.summary()));
             vec![Default::default(); services.len()]
         });

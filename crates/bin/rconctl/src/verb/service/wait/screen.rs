@@ -52,21 +52,20 @@ impl Screen {
 
     /// Prints the problems that a quiet screen has kept back as warnings, each once.
     pub fn warn_if_quiet(&mut self, problems: &[TaskProblem]) {
-        for problem in problems {
-            if self.is_quiet && self.problems.len() < MAX_PROBLEMS && self.problems.insert(problem.error.clone()) {
-                warnings(&[problem_text(problem)]);
-            }
+        if self.is_quiet {
+            warnings(&self.new_problems(problems));
         }
+    }
+
+    /// The texts of the problems that have not been printed yet.
+    fn new_problems(&mut self, problems: &[TaskProblem]) -> Vec<String> {
+        let seen = &mut self.problems;
+        problems.iter().filter(|problem| seen.len() < MAX_PROBLEMS && seen.insert(problem.error.clone())).map(problem_text).collect()
     }
 
     fn render(&mut self, frame: Frame, terminal: Option<WindowSize>) -> String {
         // Each problem is printed once and whole, and stays above the progress.
-        let mut problems = String::new();
-        for problem in frame.problems {
-            if self.problems.len() < MAX_PROBLEMS && self.problems.insert(problem.error.clone()) {
-                problems += &format!("{}\n", problem_text(&problem));
-            }
-        }
+        let problems: String = self.new_problems(&frame.problems).into_iter().map(|text| text + "\n").collect();
         let previous = std::mem::replace(&mut self.lines, frame.lines);
         let Some(size) = terminal else {
             let previous = BTreeSet::from_iter(previous);
