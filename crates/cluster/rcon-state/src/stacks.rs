@@ -46,10 +46,16 @@ impl State {
         self.workloads.stacks.values().map(Arc::as_ref)
     }
 
+    /// The newest release of a stack.
+    #[must_use]
+    pub fn current_release(&self, stack: &str) -> Option<&v1::Release> {
+        self.stack(stack)?.releases.first()
+    }
+
     /// The number of the current release of a stack, or of its last one if it was removed; otherwise 0.
     #[must_use]
     pub fn last_release_number(&self, stack: &str) -> u64 {
-        let current = self.stack(stack).and_then(|stack| stack.releases.first()).map(|release| release.number);
+        let current = self.current_release(stack).map(|release| release.number);
         current.or_else(|| self.workloads.removed_stacks.get(stack).map(|removed| removed.release)).unwrap_or(0)
     }
 

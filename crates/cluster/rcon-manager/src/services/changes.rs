@@ -110,7 +110,7 @@ pub(super) async fn remove(shared: &Shared, request: v1::ServiceChangeRequest) -
             service.spec.as_ref().filter(|_| request.passes_protection).map(|spec| protection::heirs(state, spec)).unwrap_or_default();
         let (mut ops, mut specs) = (vec![Op::RemoveService(service.id.clone())], vec![(service.spec.as_ref(), None)]);
         for spec in &heirs {
-            let Some(heir) = state.service_by_name(&spec.name).and_then(|id| state.service(id)) else { continue };
+            let Some(heir) = state.service_named(&spec.name) else { continue };
             ops.push(update_op(heir, spec, ServiceChange::Update));
             specs.push((heir.spec.as_ref(), Some(spec)));
         }

@@ -10,11 +10,7 @@ use rcon_proto::{
 use rcon_state::{State, image_of};
 use rcon_types::{Failure, FailureKind, registry::registry_host};
 
-use super::{
-    networks,
-    plan::{Plan, current_release, service},
-    secrets,
-};
+use super::{networks, plan::Plan, secrets};
 use crate::{
     images::Pinned,
     limits::{STACK_OBJECTS, VARIABLE_BYTES},
@@ -60,7 +56,7 @@ pub(super) fn plan(state: &State, desired: &Desired, now_ms: u64) -> Result<Plan
     let mut absent = state.services_of_stack(&options.stack);
     absent.retain(|name, _| !written.contains(name));
     let orphans: Vec<String> = absent.keys().filter(|_| !request.prune).map(|name| (*name).to_owned()).collect();
-    let current = current_release(state, &options.stack);
+    let current = state.current_release(&options.stack);
     // The files of orphans were not read, but their values still run.
     let inherited = current.filter(|_| !orphans.is_empty()).and_then(|release| release.variables.as_ref());
     let variables: BTreeSet<&String> = inherited.into_iter().flat_map(|list| &list.values).chain(&request.set_variables).collect();
@@ -127,7 +123,7 @@ fn is_missing_object(failure: &Failure) -> bool {
 /// `state` has the networks and secrets of the deploy.
 fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, position: usize) -> Result<(), Failure> {
     let mut asked = desired.request.services[position].spec.clone().unwrap_or_default();
-    let (current, name) = (service(state, &asked.name), asked.name.clone());
+    let (current, name) = (state.service_named(&asked.name), asked.name.clone());
     let old = current.and_then(|current| current.spec.as_ref());
     if let Some(old) = old {
         require_own(&plan.stack, "service", &name, &old.labels)?;
@@ -182,9 +178,9 @@ fn next_status(state: &State, current: Option<&v1::Service>, spec: &v1::ServiceS
 
 /// The unset variables that had a value, or that may have had one.
 fn blanked_variables<'a>(state: &State, plan: &Plan, unset: &'a [String]) -> BTreeSet<&'a str> {
-    let recorded = current_release(state, &plan.stack).and_then(|release| release.variables.as_ref());
+    let recorded = state.current_release(&plan.stack).and_then(|release| release.variables.as_ref());
     let specs = plan.change.services.iter().flat_map(|write| &write.spec);
-    let mut changes = specs.filter_map(|spec| Some((service(state, &spec.name)?.spec.as_ref()?, spec))).filter(|(old, new)| old != new);
+    let mut changes = specs.filter_map(|spec| Some((state.spec_named(&spec.name)?, spec))).filter(|(old, new)| old != new);
     // A value may also have come from the file itself, or from `service update`.
     let is_any_suspect = !unset.is_empty() && changes.any(|(old, new)| recorded.is_none() || blanks_environment(old, new));
     let had_value: BTreeSet<&String> = recorded.into_iter().flat_map(|list| &list.values).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{
     Message, convert,
-    v1::{self, ObjectAction, ObjectKind, ServiceChange, op::Op},
+    v1::{self, ObjectAction, ObjectKind, ReleaseKind, ServiceChange, op::Op},
 };
 use rcon_state::{ObjectKey, State, limits::MAX_OPERATIONS};
 use rcon_types::{Failure, NetworkId, NodeId, ServiceId};
@@ -47,19 +47,11 @@ pub(super) fn refusal(kind: ObjectKind, name: &str, failure: Failure) -> v1::Pla
     refused
 }
 
-pub(super) fn service<'a>(state: &'a State, name: &str) -> Option<&'a v1::Service> {
-    state.service(state.service_by_name(name)?)
-}
-
-pub(super) fn current_release<'a>(state: &'a State, stack: &str) -> Option<&'a v1::Release> {
-    state.stack(stack)?.releases.first()
-}
-
 /// The services of other stacks whose routes must not change between the check of `changed` and the commit.
 pub(super) fn neighbours(before: &State, after: &State, changed: &[&str]) -> Vec<ObjectKey> {
     let mut ids = BTreeSet::new();
     for name in changed {
-        let [old, new] = [before, after].map(|state| service(state, name).and_then(|service| service.spec.as_ref()));
+        let [old, new] = [before, after].map(|state| state.spec_named(name));
         let stack = old.or(new).and_then(v1::ServiceSpec::stack);
         let is_outside = |id: &ServiceId| before.service(*id).and_then(|other| other.spec.as_ref()?.stack()) != stack;
         ids.extend(rcon_planner::protection::neighbours(before, old, new).into_iter().filter(is_outside));
@@ -90,10 +82,9 @@ impl Plan {
         status: Option<v1::ServiceStatus>,
         login: Option<&v1::RegistryLogin>,
     ) -> Result<(), Failure> {
-        let current = service(state, &spec.name);
+        let current = state.service_named(&spec.name);
         let id: ServiceId = state.service_by_name(&spec.name).map_or_else(random::id, Ok).map_err(RandomError::failure)?;
         let service_id = convert::id_bytes(id);
-        let is_deploy = self.change.release.as_ref().is_some_and(|release| release.kind() == v1::ReleaseKind::Deploy);
         let action = match current {
             Some(_) if status.is_none() => ObjectAction::Unchanged,
             Some(current) if !current.is_retiring => ObjectAction::Update,
@@ -108,7 +99,7 @@ impl Plan {
         if status.is_some() {
             let change = match current {
                 None => ServiceChange::Create,
-                Some(_) if is_deploy || action == ObjectAction::Unchanged => ServiceChange::Update,
+                Some(_) if self.has_kind(ReleaseKind::Deploy) || action == ObjectAction::Unchanged => ServiceChange::Update,
                 Some(_) => ServiceChange::Rollback,
             };
             let (spec_version, spec) = (current.map_or(0, |current| current.spec_version), Some(spec.clone()));
@@ -138,13 +129,12 @@ impl Plan {
     /// Applies the change to a copy of the state and checks the rules. A refused service is left out, so that further refusals are found.
     /// Returns the state after what is left, if that is accepted.
     pub fn check(&mut self, before: &State, unprotect: &[String]) -> Result<Option<State>, Failure> {
-        let is_automatic = self.change.release.as_ref().is_some_and(|release| release.kind() == v1::ReleaseKind::AutomaticRollback);
         let mut broken_rules = 0;
         for _ in 0..CHECK_ROUNDS {
             self.describe_release();
             let (kind, name, failure) = match before.with_release(&self.stack, &self.change, self.now_ms) {
                 // Protection would seem to be lost where the service that takes it over is left out.
-                Ok(_) if !is_automatic && self.refusals.len() > broken_rules => break,
+                Ok(_) if !self.has_kind(ReleaseKind::AutomaticRollback) && self.refusals.len() > broken_rules => break,
                 Ok(after) => {
                     let changed = self.services().filter(|planned| planned.action() != ObjectAction::Unchanged);
                     let changed: Vec<&str> = changed.map(|planned| planned.name.as_str()).collect();
@@ -181,7 +171,7 @@ impl Plan {
             if !is_dry_run {
                 continue;
             }
-            let current = service(before, &planned.name).filter(|current| !current.is_retiring);
+            let current = before.service_named(&planned.name).filter(|current| !current.is_retiring);
             planned.service_id = current.map(|current| current.id.clone()).unwrap_or_default();
             planned.current_spec = current.and_then(|current| current.spec.clone());
             forget_planned_ids(before, after, spec);
@@ -194,6 +184,10 @@ impl Plan {
                     chosen.into_iter().map(|(name, node)| (name.to_owned(), node.and_then(id).unwrap_or_default())).collect();
             }
         }
+    }
+
+    fn has_kind(&self, kind: ReleaseKind) -> bool {
+        self.change.release.as_ref().is_some_and(|release| release.kind() == kind)
     }
 
     /// The services that the release writes, removes or judges again.

@@ -8,7 +8,7 @@ use rcon_types::{Failure, FailureKind};
 
 use super::{
     deploy::require_own,
-    plan::{Plan, object, service},
+    plan::{Plan, object},
     secrets::object_kind,
     staying::{self, repeats_one_off},
 };
@@ -126,12 +126,12 @@ fn begin(stack: &v1::Stack, target: &v1::Release, kind: ReleaseKind, source: Opt
 }
 
 fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Failure> {
-    let (name, current) = (step.name, service(state, step.name));
+    let (name, current) = (step.name, state.service_named(step.name));
     let Some(spec) = step.target else {
         step.current.into_iter().for_each(|current| plan.remove_service(name, current));
         return Ok(());
     };
-    if let Some(old) = current.and_then(|current| current.spec.as_ref()) {
+    if let Some(old) = state.spec_named(name) {
         require_own(&plan.stack, "service", name, &old.labels)?;
     }
     check_runnable(state, &spec)?;
@@ -160,7 +160,7 @@ fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Fai
 fn describe_secrets(plan: &mut Plan, state: &State) {
     let mut changes = BTreeSet::new();
     for spec in plan.change.services.iter().flat_map(|write| &write.spec) {
-        let running = service(state, &spec.name).and_then(|current| current.spec.as_ref()).map_or(&[][..], v1::ServiceSpec::secrets);
+        let running = state.spec_named(&spec.name).map_or(&[][..], v1::ServiceSpec::secrets);
         for used in spec.secrets() {
             let old = running.iter().find(|old| old.secret_id == used.secret_id && old.data_version != used.data_version);
             changes.extend(old.map(|old| (object_kind(used.kind()), used.name.clone(), old.data_version, used.data_version)));

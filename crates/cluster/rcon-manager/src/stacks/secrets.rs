@@ -11,7 +11,7 @@ use rcon_types::{Failure, FailureKind, ServiceId, htpasswd::Htpasswd};
 
 use super::{
     deploy::require_own,
-    plan::{Plan, object, service},
+    plan::{Plan, object},
 };
 use crate::{
     certificates::changes::require_ordinary,
@@ -89,7 +89,7 @@ fn store(plan: &mut Plan, preview: &mut Preview, desired: &v1::PutSecretRequest,
     };
     plan.objects.push(v1::PlannedObject { detail: detail.to_owned(), ..object(object_kind(desired.kind()), name, action) });
     for user in &response.updated_services {
-        let service_id = service(&preview.state, user).map(|user| user.id.clone()).unwrap_or_default();
+        let service_id = preview.state.service_named(user).map(|user| user.id.clone()).unwrap_or_default();
         plan.objects.push(v1::PlannedObject {
             service_id,
             detail: format!("uses {name}"),

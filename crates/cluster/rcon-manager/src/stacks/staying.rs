@@ -50,7 +50,6 @@ pub(super) fn reasons<'a>(
 
 /// Stacks that were written for Docker often have a service that is not restarted in place of a job.
 pub(super) fn repeats_one_off(state: &State, step: &RollbackStep<'_>) -> bool {
-    let old = step.current.and_then(|current| current.spec.as_ref());
     let may_finish = step
         .target
         .as_ref()
@@ -58,7 +57,7 @@ pub(super) fn repeats_one_off(state: &State, step: &RollbackStep<'_>) -> bool {
         .is_some_and(|restart| restart.condition() != RestartCondition::Any);
     let tasks = || state.service_by_name(step.name).into_iter().flat_map(|id| state.tasks_of_service(id)).map(|(_, task)| task);
     may_finish
-        && old.is_some_and(|old| !old.mode().is_job() && replaces_tasks(step, old))
+        && current_spec(step).is_some_and(|old| !old.mode().is_job() && replaces_tasks(step, old))
         && tasks().any(|task| task.state() == TaskState::Complete)
         && !tasks().any(v1::Task::is_serving)
 }

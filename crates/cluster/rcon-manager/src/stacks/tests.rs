@@ -13,7 +13,7 @@ use rcon_state::State;
 
 use super::{
     deploy::{self, Desired},
-    plan::{self, Plan},
+    plan::Plan,
     rollback,
 };
 use crate::{
@@ -121,7 +121,7 @@ fn served(request: v1::DeployRequest) -> Fixture {
 }
 
 fn service(fixture: &Fixture, name: &str) -> v1::Service {
-    plan::service(&fixture.state, name).unwrap().clone()
+    fixture.state.service_named(name).unwrap().clone()
 }
 
 /// The stack's services, as `name=image`.

@@ -26,7 +26,7 @@ impl Transition {
         self.cluster()?;
         let id: ServiceId = convert::id("service.id", &service.id)?;
         let name = service_name(service);
-        let namesake = self.state.service_by_name(name).and_then(|other| self.state.service(other));
+        let namesake = self.state.service_named(name);
         if let Some(retiring) = namesake.filter(|other| other.is_retiring).map(|other| other.id.clone()) {
             self.rename_retiring(&retiring)?;
         }

@@ -103,7 +103,7 @@ impl Transition {
         if action == ObjectAction::Remove && self.state.members(stack).filter(|(_, member)| !member.is_retiring).nth(1).is_none() {
             return self.forget_stack(stack);
         }
-        let current = self.state.stack(stack).and_then(|stack| stack.releases.first());
+        let current = self.state.current_release(stack);
         if !current.is_some_and(|current| is_open(current, self.time_ms)) {
             let orphans = current.map(|current| current.orphans.clone()).unwrap_or_default();
             self.open_release(stack, v1::Release { kind: ReleaseKind::Update.into(), orphans, ..Default::default() }, None);

@@ -184,7 +184,7 @@ impl Transition {
     fn has_stayed_empty(&self, volume: &v1::NodeVolume, hostname: &str) -> bool {
         let state = &self.state;
         let is_reader = |used: &v1::VolumeUse| {
-            let task = state.service_by_name(&used.service).and_then(|id| state.service(id)?.spec.as_ref()?.task.as_ref());
+            let task = state.spec_named(&used.service).and_then(|spec| spec.task.as_ref());
             let mounts = || task.into_iter().flat_map(v1::TaskSpec::named_volumes).filter(|(_, mounted)| mounted.name == volume.name);
             mounts().next().is_some() && mounts().all(|(mount, _)| mount.read_only)
         };

@@ -24,10 +24,22 @@ impl State {
         self.workloads.services.iter().map(|(id, service)| (*id, service.as_ref()))
     }
 
-    /// The service of a name.
+    /// The id of the service of a name.
     #[must_use]
     pub fn service_by_name(&self, name: &str) -> Option<ServiceId> {
         self.workloads.index.names.get(name).copied()
+    }
+
+    /// The service of a name.
+    #[must_use]
+    pub fn service_named(&self, name: &str) -> Option<&v1::Service> {
+        self.service(self.service_by_name(name)?)
+    }
+
+    /// The specification of the service of a name.
+    #[must_use]
+    pub fn spec_named(&self, name: &str) -> Option<&v1::ServiceSpec> {
+        self.service_named(name)?.spec.as_ref()
     }
 
     /// The services whose specification names a network, in order of their ids.
