@@ -1,4 +1,4 @@
-//! An allow list, the `allow` and `auth` of a route, and an internal or encrypted network end only by a change that names them.
+//! An allow list, the `allow` and `auth` of a route, and an internal, encrypted or denying network end only by a change that names them.
 //!
 //! [`check`] compares two states. It refuses only what is new, since a service may tell its hosts apart by itself. A change without a
 //! client cannot be refused, so [`keep`] carries the protection over.

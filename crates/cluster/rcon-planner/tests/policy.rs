@@ -83,6 +83,32 @@ fn a_network_that_denies_by_default_needs_such_nodes_too() {
 }
 
 #[test]
+fn an_automatic_rollback_keeps_lists_and_a_denial_by_default_that_no_other_change_may_end() {
+    let id = NetworkId::from_bytes([77; 16]);
+    let attachment = v1::NetworkAttachment { network: id.to_string(), ..Default::default() };
+    let closed = web(1).container(|container| container.networks.push(attachment));
+    let audit = v1::NetworkPolicy { mode: v1::PolicyMode::Audit.into(), ..Default::default() };
+    let audited = closed.clone().with(|spec| spec.policy = Some(audit));
+    for (open, protected) in [(web(1), guarded(web(1))), (web(1), closed.clone()), (audited, closed)] {
+        let mut cluster = mixed_cluster();
+        set_support(&mut cluster, 2, true);
+        let options = [("policy".to_owned(), "deny".to_owned())].into();
+        let spec = Some(v1::NetworkSpec { name: "proxy".into(), driver: "overlay".into(), options, ..Default::default() });
+        cluster.log.apply(vec![Op::CreateNetwork(v1::Network { id: id_bytes(id), spec, ..Default::default() })]);
+        cluster.create(open.clone());
+        cluster.run(10);
+        cluster.update(protected.clone().image("crash").on_failure(v1::FailureAction::Rollback));
+        cluster.run(30);
+        assert_eq!((cluster.update_state(), &cluster.service().spec), (v1::UpdateState::RollbackCompleted, &Some(protected.0)));
+
+        let before = cluster.log.state.clone();
+        cluster.update(open);
+        let is_allowed = |named: &str| rcon_planner::protection::check(&before, &cluster.log.state, &["web"], &[named.to_owned()]).is_ok();
+        assert_eq!(["other", "web"].map(is_allowed), [false, true]);
+    }
+}
+
+#[test]
 fn a_service_on_an_internal_network_needs_such_nodes_only_with_a_published_port() {
     let port = v1::ServicePort { protocol: "tcp".into(), published: 8080, target: 80, ..Default::default() };
     for (ports, spread) in [(Vec::new(), [1, 1]), (vec![port], [2, 0])] {

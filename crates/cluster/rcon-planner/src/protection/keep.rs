@@ -9,7 +9,7 @@ use rcon_types::{NetworkId, list::abridged};
 use super::{
     exposure::{Table, exposures},
     find,
-    service::{is_enforced, left_networks, lifted_lists},
+    service::{denying, is_enforced, left_networks, lifted_lists},
 };
 
 /// The most routes that a note names. It is stored with a status or a verdict.
@@ -26,12 +26,17 @@ pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<St
     notes
 }
 
-/// The same for internal and encrypted networks. Returns a note if it has kept them.
+/// The same for internal and encrypted networks, and those with `policy=deny`. Returns a note if it has kept them.
 pub fn keep_networks(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
     left_networks((state, current), (state, &*restored))?;
-    copy_networks(restored, current);
+    if denying(state, current).next().is_some() {
+        restored.policy = restored.policy.take().filter(is_enforced);
+    }
+    if left_networks((state, current), (state, &*restored)).is_some() {
+        copy_networks(restored, current);
+    }
     restored.docker_spec.clear();
-    Some(format!("service `{}` keeps its internal or encrypted networks", current.name))
+    Some(format!("service `{}` keeps the protection of its networks", current.name))
 }
 
 /// The other services of a stack whose open routes would get the protected paths of `removed`, each with routes that keep them closed.

@@ -1,6 +1,6 @@
-//! The protection that belongs to a whole service: its allow lists, and its internal and encrypted networks.
+//! The protection that belongs to a whole service: its allow lists, and its internal, encrypted and denying networks.
 
-use rcon_proto::{policy_support::PolicyNeeds, v1};
+use rcon_proto::{policy::denies_by_default, policy_support::PolicyNeeds, v1};
 use rcon_state::State;
 use rcon_types::NetworkId;
 
@@ -25,7 +25,8 @@ pub(super) fn is_enforced(policy: &v1::NetworkPolicy) -> bool {
     policy.mode() != v1::PolicyMode::Audit
 }
 
-/// A change that gives a service with only internal networks a way out, or moves it from an encrypted network to a plain one.
+/// A change that gives a service with only internal networks a way out, moves it from an encrypted network to a plain one, or ends the
+/// effect of `policy=deny` on it.
 pub(super) fn left_networks<'a>(
     (before, old): (&State, &v1::ServiceSpec),
     (after, new): (&State, &'a v1::ServiceSpec),
@@ -37,6 +38,9 @@ pub(super) fn left_networks<'a>(
         let message = format!("service `{name}` has only internal networks, and would get one that is not internal");
         return Some(loss(message, "attach it only to internal networks"));
     }
+    if let Some(loss) = lifted_denial((before, old), (after, new)) {
+        return Some(loss);
+    }
     let (_, left) = overlays(before, old).find(|(id, network)| network.encrypted && !is_on(new, id))?;
     // A plain network that it already has takes over the traffic if no encrypted one is left.
     let keeps_one = overlays(after, new).any(|(_, network)| network.encrypted);
@@ -44,6 +48,32 @@ pub(super) fn left_networks<'a>(
     let plain = plain.map(|(_, network)| network.name.as_str()).or(is_on(new, "host").then_some("host"))?;
     let message = format!("service `{name}` would move from the encrypted network `{}` to the plain network `{plain}`", left.name);
     Some(loss(message, "attach it to an encrypted network instead"))
+}
+
+/// A change to audit mode on a network with `policy=deny`, or a move from one to an open network without an enforced `allow_from`.
+fn lifted_denial<'a>((before, old): (&State, &v1::ServiceSpec), (after, new): (&State, &'a v1::ServiceSpec)) -> Option<Loss<'a>> {
+    let name = &new.name;
+    let loss = |network: &v1::NetworkSpec, flag: &'static str, remedy: &str| {
+        let message = format!("service `{name}` would no longer be protected by `policy=deny` of network `{}`", network.name);
+        Loss { service: name, name: name.clone(), flag, message, remedy: remedy.to_owned() }
+    };
+    let is_audited = !new.policy.as_ref().is_none_or(is_enforced);
+    let is_closed = |id: &str| id == "none" || is_on(old, id) || denying(after, new).any(|(closed, _)| closed == id);
+    // Without a network, tasks are on the bridge.
+    let is_opened = new.networks().is_empty() || !new.networks().iter().all(|attachment| is_closed(&attachment.network));
+    let has_list = !is_audited && new.policy.as_ref().is_some_and(|policy| policy.allow_from.is_some());
+    denying(before, old).find_map(|(id, network)| {
+        if is_on(new, id) {
+            is_audited.then(|| loss(network, "--policy-mode", "keep `policy_mode: enforce`"))
+        } else {
+            (is_opened && !has_list).then(|| loss(network, "--network", "give it an enforced `allow_from`, or a network with that option"))
+        }
+    })
+}
+
+/// The overlays on which `policy=deny` is enforced for a specification.
+pub(super) fn denying<'a>(state: &'a State, spec: &'a v1::ServiceSpec) -> impl Iterator<Item = (&'a str, &'a v1::NetworkSpec)> {
+    overlays(state, spec).filter(move |(_, network)| denies_by_default(network) && spec.policy.as_ref().is_none_or(is_enforced))
 }
 
 /// The overlays of a specification, with their ids.
