@@ -63,13 +63,14 @@ async fn store(shared: &Shared, request: &v1::PutSecretRequest) -> Result<v1::Pu
     let decide = |state: &State| {
         let decision = put::decide(state, request, new_id, milliseconds(SystemTime::now()))?;
         require_ordinary(state, decision.id)?;
+        let relies_on = decision.relies_on(state);
         response = decision.response;
         let Some(op) = decision.op.map(Op::PutSecret) else { return Ok(None) };
         // Also for a real write: what the state machine would refuse stays out of the log.
         let mut preview = Preview::of(state);
         preview.apply(op.clone())?;
         response.secret = preview.state.secret(decision.id).cloned();
-        Ok((!request.dry_run).then(|| Change::new(vec![op])))
+        Ok((!request.dry_run).then(|| Change { ops: vec![op], relies_on }))
     };
     let applied = shared.replica.change(decide).await?.applied;
     let secret = response.secret.get_or_insert_default();

@@ -8,11 +8,11 @@ use rcon_proto::{
     v1::{self, PutMode, SecretKind, ServiceChange},
 };
 use rcon_rules::secret::template;
-use rcon_state::State;
+use rcon_state::{ObjectKey, State, limits::MAX_OPERATIONS};
 use rcon_types::{Failure, FailureKind};
 
 use super::known_kind;
-use crate::version;
+use crate::{services::changes::scheduled_job_key, version};
 
 pub(crate) struct Decision {
     pub id: SecretId,
@@ -20,6 +20,13 @@ pub(crate) struct Decision {
     pub op: Option<v1::PutSecret>,
     /// Its `secret` is the stored one.
     pub response: v1::PutSecretResponse,
+}
+
+impl Decision {
+    /// The scheduled jobs whose status the operation overwrites.
+    pub(super) fn relies_on(&self, state: &State) -> Vec<ObjectKey> {
+        self.response.updated_services.iter().filter_map(|name| scheduled_job_key(state, name)).take(MAX_OPERATIONS).collect()
+    }
 }
 
 /// `new_id` is for a secret that does not exist yet.

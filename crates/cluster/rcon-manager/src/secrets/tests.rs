@@ -3,6 +3,7 @@ use rcon_proto::{
     secrets::SecretId,
     v1::{self, PutMode, SecretKind, ServiceChange, op::Op},
 };
+use rcon_state::ObjectKey;
 use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::{put, views};
@@ -100,6 +101,16 @@ fn a_service_that_began_to_use_the_secret_in_between_is_a_conflict() {
     let op = put::decide(&fixture.state, &request("two"), ID, 1).unwrap().op.unwrap();
     add_user(&mut fixture, "late");
     assert_eq!(Preview::of(&fixture.state).apply(Op::PutSecret(op)).unwrap_err().kind, FailureKind::Conflict);
+}
+
+#[test]
+fn a_new_version_conflicts_with_the_start_of_a_scheduled_run() {
+    let mut fixture = Fixture::new();
+    put(&mut fixture, &request("one")).unwrap();
+    let web = add_user(&mut fixture, "web");
+    let (user, mode) = (fixture.state.service(web).unwrap().spec.clone().unwrap(), v1::ServiceMode::ReplicatedJob.into());
+    let job = fixture.create_service(v1::ServiceSpec { name: "job".to_owned(), mode, schedule: "@daily".to_owned(), ..user });
+    assert_eq!(put::decide(&fixture.state, &request("two"), ID, 1).unwrap().relies_on(&fixture.state), [ObjectKey::Service(job)]);
 }
 
 #[test]
