@@ -95,24 +95,41 @@ impl Node {
     }
 
     async fn resolve(&self, query: &Query, search: ImageSearch) -> Result<v1::ResolveImageResponse, Failure> {
-        // The last attempt is anonymous: an expired login must not block a public image.
-        let attempts: Vec<_> = query.logins.iter().map(|login| Some(credentials(login))).chain([None]).collect();
-        let mut denial = None;
-        for credentials in attempts {
+        let client = self.client()?;
+        let ask = |credentials: Option<v1::RegistryCredentials>| {
+            let mut client = client.clone();
             let request =
                 v1::ResolveImageRequest { image: query.image.clone(), credentials, current: query.current.clone(), search: search.into() };
-            match Box::pin(self.client()?.resolve(request)).await.map_err(status_to_failure) {
-                Ok(found) => return Ok(found.into_inner()),
-                Err(failure) if failure.kind == FailureKind::PermissionDenied => denial = denial.or(Some(failure)),
-                Err(failure) => return Err(failure),
-            }
-        }
-        Err(denial.unwrap_or_else(|| Failure::new(FailureKind::PermissionDenied, "access is denied")))
+            Box::pin(async move { Ok::<_, Failure>(client.resolve(request).await.map_err(status_to_failure)?.into_inner()) })
+        };
+        with_logins(&query.logins, ask).await
     }
 
     fn client(&self) -> Result<ImagesClient<Channel>, Failure> {
         self.channel.clone().map(ImagesClient::new)
     }
+}
+
+/// The registry's answer to the first login that gets one, else the outcome of the first that is not denied.
+async fn with_logins<F: Future<Output = Result<v1::ResolveImageResponse, Failure>>>(
+    logins: &[Login],
+    ask: impl Fn(Option<v1::RegistryCredentials>) -> F,
+) -> Result<v1::ResolveImageResponse, Failure> {
+    // The last attempt is anonymous: an expired login must not block a public image.
+    let attempts: Vec<_> = logins.iter().map(|login| Some(credentials(login))).chain([None]).collect();
+    // A denial comes at once. To ask a silent registry again would use up the deadline.
+    let (mut denial, mut fallback, patience) = (None, None, Instant::now() + IMAGE_LOOKUPS_DEADLINE / 10);
+    for credentials in attempts {
+        match ask(credentials).await {
+            Ok(found) if !found.is_local_build => return Ok(found),
+            Err(failure) if failure.kind == FailureKind::PermissionDenied => denial = denial.or(Some(failure)),
+            Err(failure) if failure.kind != FailureKind::FailedPrecondition => return fallback.unwrap_or(Err(failure)),
+            outcome if Instant::now() > patience => return fallback.unwrap_or(outcome),
+            // A node's image, or its refusal as too old, may hide a denial.
+            outcome => fallback = fallback.or(Some(outcome)),
+        }
+    }
+    fallback.unwrap_or_else(|| Err(denial.unwrap_or_else(|| Failure::new(FailureKind::PermissionDenied, "access is denied"))))
 }
 
 fn credentials((user, secret): &Login) -> v1::RegistryCredentials {
@@ -128,4 +145,27 @@ fn builders(state: &State) -> BTreeMap<String, BTreeSet<String>> {
         }
     }
     builders
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn an_image_of_a_node_stands_in_only_after_all_logins() {
+        let found = |is_local_build| Ok(v1::ResolveImageResponse { is_local_build, ..Default::default() });
+        let logins = ["sent", "stored"].map(|user| (user.to_owned(), String::new()));
+        for denied in [found(true), Err(Failure::new(FailureKind::FailedPrecondition, "too old"))] {
+            for (accepted, expected) in [("stored", found(false)), ("", found(false)), ("other", denied.clone())] {
+                let ask = |login: Option<v1::RegistryCredentials>| {
+                    ready(if login.unwrap_or_default().user == accepted { found(false) } else { denied.clone() })
+                };
+                assert_eq!(with_logins(&logins, ask).now_or_never(), Some(expected), "{accepted}");
+            }
+        }
+    }
 }
