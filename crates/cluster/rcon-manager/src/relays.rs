@@ -88,7 +88,7 @@ pub(crate) fn check_port_stays(state: &State, old: &v1::Cluster, new: &v1::Clust
 /// `host` mode a relay refuses the port itself, and the other nodes may publish it.
 pub(crate) fn port_published_by(state: &State, spec: &v1::ServiceSpec) -> Option<ClusterPort> {
     let cluster = state.cluster().filter(|cluster| cluster.relay_port != 0 || state.needs_relays())?;
-    let stored = state.service_by_name(&spec.name).and_then(|id| state.service(id)).map_or(&[][..], |service| &service.ports);
+    let stored = state.service_named(&spec.name).map_or(&[][..], |service| &service.ports);
     let asked = spec.endpoint.as_ref().map_or(&[][..], |endpoint| &endpoint.ports);
     let has = |ports: &[v1::ServicePort], own: ClusterPort| ports.iter().any(|port| is_in_mesh(port) && own.is_published_by(port));
     ports(cluster).find(|own| has(asked, *own) && !has(stored, *own))

@@ -46,10 +46,12 @@ pub fn check(before: &State, after: &State, changed: &[&str], unprotect: &[Strin
     let mut named: Vec<&str> = unprotect.iter().map(String::as_str).collect();
     let (mut losses, mut rerouted) = (Vec::<Loss<'_>>::new(), BTreeSet::<&str>::new());
     let is_restored = |name: &str| {
-        find(after, name).is_some_and(|service| matches!(service.change(), ServiceChange::Rollback | ServiceChange::AutomaticRollback))
+        after
+            .service_named(name)
+            .is_some_and(|service| matches!(service.change(), ServiceChange::Rollback | ServiceChange::AutomaticRollback))
     };
     for &name in changed {
-        let [old, new] = [before, after].map(|state| find(state, name)?.spec.as_ref());
+        let [old, new] = [before, after].map(|state| state.service_named(name)?.spec.as_ref());
         // The label of a restored specification was meant for an earlier change.
         if let Some(new) = new.filter(|_| !is_restored(name)) {
             named.extend(newly_unprotected(old.map(|old| &old.labels), &new.labels));
@@ -89,10 +91,6 @@ pub fn neighbours(state: &State, old: Option<&v1::ServiceSpec>, new: Option<&v1:
         routes(old).iter().chain(routes(new)).any(|own| (own.is_protected() || other.is_protected()) && overlap(own, other).is_some())
     };
     state.routes().filter(|(_, route)| meets(route)).map(|(id, _)| id).collect()
-}
-
-fn find<'a>(state: &'a State, name: &str) -> Option<&'a v1::Service> {
-    state.service(state.service_by_name(name)?)
 }
 
 fn routes(spec: Option<&v1::ServiceSpec>) -> &[v1::Route] {

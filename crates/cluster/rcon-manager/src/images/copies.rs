@@ -31,7 +31,7 @@ pub(crate) async fn secure(
 /// The pinned images that their services do not have yet, each with whether it is known that only nodes have it.
 fn new_images(before: &State, specs: &[&v1::ServiceSpec], local: &BTreeSet<String>) -> BTreeSet<(String, bool)> {
     let is_local = |image: &str| ImageParts::of(image).digest.is_some_and(|digest| local.contains(digest));
-    let current = |name: &str| image_of(before.service(before.service_by_name(name)?)?.spec.as_ref()?);
+    let current = |name: &str| image_of(before.spec_named(name)?);
     let mut images = BTreeSet::new();
     for spec in specs {
         let image = image_of(spec).filter(|image| image.contains('@') && Some(*image) != current(&spec.name));

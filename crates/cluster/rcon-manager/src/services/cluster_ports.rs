@@ -22,7 +22,7 @@ pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(),
     let mut taken = of_nodes.next().unwrap_or_default();
     taken.retain(|own| spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| own.is_published_by(port)));
     // An earlier release may have stored such a service, which must remain changeable.
-    let stored = state.service_by_name(&spec.name).and_then(|id| state.service(id));
+    let stored = state.service_named(&spec.name);
     taken.retain(|own| !stored.iter().flat_map(|service| &service.ports).any(|port| own.is_published_by(port)));
     if !taken.is_empty() {
         of_nodes.for_each(|ports| taken.retain(|port| ports.contains(port)));

@@ -34,7 +34,7 @@ fn warnings(state: &State, id: ServiceId, incomplete_stack: Option<&str>) -> Vec
     for source in sources {
         let (text, matching): (String, Vec<&v1::Service>) = match source {
             Source::Service(other) if !incomplete_stack.is_some_and(|stack| other.starts_with(&format!("{stack}_"))) => {
-                (other.clone(), state.service_by_name(other).and_then(|id| state.service(id)).into_iter().collect())
+                (other.clone(), state.service_named(other).into_iter().collect())
             }
             Source::Stack(stack) if incomplete_stack != Some(stack.as_str()) => {
                 let is_member = |other: &&v1::Service| other.spec.as_ref().and_then(stack_of) == Some(stack.as_str());

@@ -61,14 +61,14 @@ pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
 /// Refuses a normalised specification that the cluster cannot run now. That may also hold for an earlier one, which a rollback restores.
 pub(crate) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     super::cluster_ports::check_service(state, spec)?;
-    let current = state.service_by_name(&spec.name).and_then(|id| state.service(id));
+    let current = state.service_named(&spec.name);
     current.iter().try_for_each(|service| rcon_planner::outdated::check_update(state, service, spec))?;
     rcon_planner::outdated::check_additions(state, current, spec)
 }
 
 /// A service from before the restriction keeps its access until it is deployed again. Scaling is no deploy, and must replace no task.
 fn restrict_api_socket(state: &State, spec: &mut v1::ServiceSpec) -> Result<(), Failure> {
-    let current = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
+    let current = state.spec_named(&spec.name);
     let scaled = current.filter(|old| old.replicas != spec.replicas && (&old.labels, &old.endpoint) == (&spec.labels, &spec.endpoint));
     let task = spec.task.get_or_insert_default();
     let is_exempt =

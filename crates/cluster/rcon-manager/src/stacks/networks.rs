@@ -7,7 +7,7 @@ use rcon_proto::{
     v1::{self, ObjectAction, ObjectKind, op::Op},
 };
 use rcon_state::{State, migrate};
-use rcon_types::{Failure, FailureKind, NetworkId, failure::Reason};
+use rcon_types::{Failure, FailureKind, NetworkId, failure::Reason, network_options::VXLAN_ID};
 
 use super::{
     deploy::require_own,
@@ -96,6 +96,7 @@ fn plan_own(plan: &mut Plan, preview: &mut Preview, spec: v1::NetworkSpec) -> Re
         // The cluster may have lowered the field; the option stays as it was asked for.
         ("its MTU", wanted.mtu != current.mtu && current.options.get(MTU_OPTION) != Some(&wanted.mtu.to_string())),
         ("ipam", !wanted.subnets.iter().all(|asked| network.subnets.iter().chain(&current.subnets).any(|has| satisfies(has, asked)))),
+        ("its VXLAN id", unmet_vni(&wanted, network).is_some()),
         ("its DNS settings", has_dns && dns(&wanted) != dns(current)),
     ]);
     if !fixed.is_empty() {
@@ -117,6 +118,11 @@ fn differing(differences: &[(&str, bool)]) -> String {
     differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect::<Vec<_>>().join(", ")
 }
 
+/// The VXLAN id that `wanted` asks for, if the network has another.
+fn unmet_vni<'a>(wanted: &'a v1::NetworkSpec, network: &v1::Network) -> Option<&'a String> {
+    wanted.options.get(VXLAN_ID).filter(|asked| asked.parse::<u32>() != Ok(network.vni))
+}
+
 fn satisfies(subnet: &v1::Subnet, asked: &v1::Subnet) -> bool {
     subnet.prefix == asked.prefix
         && (asked.gateway.is_empty() || asked.gateway == subnet.gateway)
@@ -136,6 +142,10 @@ fn create(plan: &mut Plan, preview: &mut Preview, mut spec: v1::NetworkSpec) -> 
         _ => failure,
     })?;
     let state = &preview.state;
+    if let Some(asked) = network.spec.as_ref().zip(state.network(id)).and_then(|(wanted, created)| unmet_vni(wanted, created)) {
+        let failure = Failure::new(FailureKind::FailedPrecondition, format!("the VXLAN id `{asked}` is not available"));
+        return Err(failure.hint(format!("choose another, or remove the option `{VXLAN_ID}`")));
+    }
     planned.warnings.extend(state.network(id).into_iter().flat_map(|created| network_spec::warnings(created, state, Underlay::of(state))));
     plan.change.created_networks.push(network);
     plan.objects.push(planned);

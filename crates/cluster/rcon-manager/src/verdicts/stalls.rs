@@ -44,7 +44,7 @@ pub(super) fn awaits_dependencies(spec: &v1::ServiceSpec, tasks: &[v1::TaskView]
 pub(super) fn blocked(state: &State, spec: &v1::ServiceSpec, tasks: &[v1::TaskView]) -> Option<Failure> {
     tasks.iter().find(|view| view.pending_reason() == PendingReason::Dependency)?;
     let has_failed = |name: &str| {
-        let service = state.service_by_name(name).and_then(|id| state.service(id));
+        let service = state.service_named(name);
         service.is_some_and(|service| verdict_state(service.verdict.as_ref()) == VerdictState::Failed)
     };
     let dependency = spec.depends_on.iter().find(|dependency| !dependency.optional && has_failed(&dependency.service))?;

@@ -80,7 +80,7 @@ impl Remedies<'_> {
         if let Some(removed) = networks.find(|id| state.network(*id).is_none()) {
             return format!("detach the service with `rconctl service update --network-rm {removed} {service}`");
         }
-        let replicas = state.service_by_name(service).and_then(|id| state.service(id)?.spec.as_ref()?.replicas);
+        let replicas = state.spec_named(service).and_then(|spec| spec.replicas);
         let fitting = replicas.map(|replicas| replicas.saturating_sub(self.waiting_tasks())).filter(|replicas| *replicas > 0);
         let larger =
             "create a larger network with `rconctl network create --driver overlay --subnet SUBNET NAME` and move the service to it";

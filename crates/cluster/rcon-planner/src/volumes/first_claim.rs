@@ -194,8 +194,7 @@ impl FirstClaim<'_> {
 
     /// How many slots of the service have no copy yet.
     fn open_slots(&self) -> usize {
-        let replicas =
-            self.state.service_by_name(&self.template.service_name).and_then(|id| self.state.service(id)?.spec.as_ref()?.replicas);
+        let replicas = self.state.spec_named(&self.template.service_name).and_then(|spec| spec.replicas);
         usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX).saturating_sub(self.survey.own_claims).max(1)
     }
 }

@@ -170,7 +170,7 @@ impl<'a> Resolver<'a> {
     /// Whether the service forbids creating the volume.
     fn must_exist(&self, volume: &SlotVolume) -> bool {
         let (state, template) = (self.state, self.template);
-        let spec = state.service_by_name(&template.service_name).and_then(|id| state.service(id)?.spec.as_ref());
+        let spec = state.spec_named(&template.service_name);
         spec.is_some_and(|spec| spec.required_volumes.contains(&volume.source))
     }
 

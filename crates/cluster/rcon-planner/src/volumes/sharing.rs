@@ -25,7 +25,7 @@ impl<'a> Sharing<'a> {
     pub fn new(state: &'a State) -> Self {
         let mut slots: BTreeMap<String, Vec<Member<'a>>> = BTreeMap::new();
         for template in mounts::current_templates(state).filter(|template| !template.mode().is_global()) {
-            let replicas = service(state, &template.service_name).and_then(|service| service.spec.as_ref()?.replicas);
+            let replicas = state.service_named(&template.service_name).and_then(|service| service.spec.as_ref()?.replicas);
             for slot in (1..=replicas.unwrap_or(1).max(1)).take(MAX_SLOTS) {
                 local_names(state, (template, slot)).into_iter().for_each(|name| slots.entry(name).or_default().push((template, slot)));
             }
@@ -59,14 +59,10 @@ impl<'a> Sharing<'a> {
 /// Until when more services of the template's stack are expected, of which any may share its volumes. Other releases than those of
 /// single changes have all their services at once.
 pub(crate) fn deploy_ends_ms(state: &State, template: &v1::Template) -> Option<u64> {
-    let stack = service(state, &template.service_name)?.spec.as_ref()?.stack()?;
+    let stack = state.service_named(&template.service_name)?.spec.as_ref()?.stack()?;
     state.stack(stack)?.releases.first().filter(|current| current.kind() == v1::ReleaseKind::Update)?;
     let newest_ms = state.services_of_stack(stack).values().map(|(_, other)| other.created_ms).max()?;
     Some(newest_ms.saturating_add(NEXT_SERVICE_MS))
-}
-
-fn service<'a>(state: &'a State, name: &str) -> Option<&'a v1::Service> {
-    state.service(state.service_by_name(name)?)
 }
 
 fn local_names(state: &State, (template, slot): Member<'_>) -> Vec<String> {

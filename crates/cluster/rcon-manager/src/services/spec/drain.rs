@@ -4,7 +4,7 @@ use rcon_proto::v1;
 use rcon_state::State;
 
 pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) {
-    let current = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
+    let current = state.spec_named(&spec.name);
     choose(spec, current);
 }
 

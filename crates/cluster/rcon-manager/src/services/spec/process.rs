@@ -9,7 +9,7 @@ use rcon_types::Failure;
 /// can still be scaled and changed otherwise.
 pub(super) fn validate(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     let Err(failure) = check(spec) else { return Ok(()) };
-    let stored = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
+    let stored = state.spec_named(&spec.name);
     let is_unchanged = stored.is_some_and(|stored| container(stored) == container(spec) && check(stored).is_err());
     if is_unchanged { Ok(()) } else { Err(failure) }
 }

@@ -4,7 +4,7 @@ use rcon_proto::{
     convert,
     v1::{self, op::Op},
 };
-use rcon_types::failure::Reason;
+use rcon_types::{failure::Reason, network_options::VXLAN_ID};
 
 use super::{container, deploy, options, planned, refusals, request, secret, served, service, spec, steps, with_secrets};
 use crate::{fixture::Fixture, services::spec::normalise, stacks::remove};
@@ -63,7 +63,8 @@ fn objects_of_others_are_not_taken_over_and_external_ones_must_exist() {
 fn a_difference_of_an_existing_network_is_applied_or_refused() {
     type Edit = fn(&mut v1::NetworkSpec);
     let mut fixture = served(on_network(|spec| spec.subnets = subnet("10.9.0.0/16")));
-    let cases: [(&str, Edit); 7] = [
+    let cases: [(&str, Edit); 8] = [
+        ("its VXLAN id", |spec| spec.options.extend([(VXLAN_ID.to_owned(), "70000".to_owned())])),
         ("internal", |spec| spec.internal = true),
         ("encrypted", |spec| spec.set_encrypted(false)),
         ("policy", |spec| spec.options.extend([("policy".to_owned(), "deny".to_owned())])),
@@ -80,6 +81,8 @@ fn a_difference_of_an_existing_network_is_applied_or_refused() {
     }
     let networks = vec![network("other", |spec| spec.subnets = subnet("10.9.1.0/24"))];
     assert!(refusals(&planned(&fixture, v1::DeployRequest { networks, ..request([]) })).concat().contains("of network `back`"));
+    let networks = vec![network("other", |spec| spec.options.extend([(VXLAN_ID.to_owned(), "0".to_owned())]))];
+    assert_eq!(refusals(&planned(&fixture, v1::DeployRequest { networks, ..request([]) })), ["the VXLAN id `0` is not available"]);
     let changed = on_network(|spec| (spec.attachable, spec.labels) = (true, [("a".to_owned(), "b".to_owned())].into()));
     assert_eq!(steps(&planned(&fixture, changed.clone())), ["Update back"]);
     deploy(&mut fixture, changed.clone());
