@@ -72,10 +72,10 @@ fn rerouted<'a>(before: &Table<'a>, after: &Table<'a>) -> Vec<Exposure<'a>> {
     found
 }
 
-/// The requests in `table` that reach the port and path behind one of the `guards` of `guarded` through an open route.
+/// The requests in `table` that reach the port and path behind one of the `guards` of `guarded` through a route with fewer restrictions.
 fn bypasses<'a>(guarded: &Table<'a>, guards: &[(Entry<'a>, Entry<'a>)], table: &Table<'a>) -> Vec<Exposure<'a>> {
     let mut open_routes: BTreeMap<(&str, u32), Vec<Entry<'a>>> = BTreeMap::new();
-    for entry in table.0.values().filter(|entry| !entry.route.is_protected()) {
+    for entry in table.0.values().filter(|entry| entry.route.allow.is_empty() || entry.route.auth.is_empty()) {
         open_routes.entry((entry.service, entry.route.port)).or_default().push(*entry);
     }
     let check = |protected: Entry<'a>, behind: &'a v1::Route, open: Entry<'a>| {

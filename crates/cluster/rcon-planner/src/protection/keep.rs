@@ -8,7 +8,6 @@ use rcon_types::{NetworkId, list::abridged};
 
 use super::{
     exposure::{Table, exposures},
-    find,
     service::{denying, is_enforced, left_networks, lifted_lists},
 };
 
@@ -47,7 +46,7 @@ pub fn heirs(state: &State, removed: &v1::ServiceSpec) -> Vec<v1::ServiceSpec> {
     }
     let (before, mut heirs) = (Table::of(state), BTreeMap::new());
     for exposure in exposures(&before, &before.without(&removed.name), |_| false) {
-        let spec = find(state, exposure.open.service).and_then(|service| service.spec.as_ref());
+        let spec = state.spec_named(exposure.open.service);
         let Some((spec, route)) = spec.filter(|spec| spec.stack() == removed.stack()).zip(exposure.closing_route()) else { continue };
         let heir = heirs.entry(&spec.name).or_insert_with(|| v1::ServiceSpec { docker_spec: String::new(), ..spec.clone() });
         put(&mut heir.routes, route);

@@ -20,7 +20,7 @@ fn needed(before: &str, after: &str) -> String {
     Vec::from_iter(names).join(" ")
 }
 
-const OPENINGS: [(&str, &str); 12] = [
+const OPENINGS: [(&str, &str); 13] = [
     ("a.org/admin:80,auth=v a.org:80 b.org:81 a.org/api:81,strip", ""),
     ("a.org/ad:80", ""),
     ("a.org,redirect=b.org", ""),
@@ -30,6 +30,7 @@ const OPENINGS: [(&str, &str); 12] = [
     ("a.org/admin:80,allow=::1", "a.org/admin"),
     ("a.org/admin:80,auth=u a.org/api:80,strip", "a.org/api/admin"),
     ("a.org/admin:80,auth=u,strip a.org:80", "a.org"),
+    ("a.org/admin:80,auth=u b.org:80,allow=::/0", "b.org/admin"),
     ("a.org/admin:80,auth=u *.a.org:80", "*.a.org/admin"),
     ("a.org/admin:80,auth=u b.org/admin/users:80", "b.org/admin/users"),
     ("a.org/admin:80,auth=u a.org/admin/users:81", "a.org/admin/users"),

@@ -7,7 +7,7 @@ use rcon_proto::v1;
 #[derive(Debug, Default, Args)]
 pub struct Unprotect {
     /// Let this change end a protection: HOST[/PATH] for the allow and auth of a route, or SERVICE for its allow lists and its
-    /// internal or encrypted networks (repeatable)
+    /// internal, encrypted or denying networks (repeatable)
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub unprotect: Vec<String>,
 }
