@@ -69,7 +69,7 @@ fn releases_are_listed_with_their_author_and_rolled_back_and_no_variable_is_empt
     assert_has(&history, &["3|serving|rollback to 1; updated shop_web", "1|serving|created shop_web", "by ada (Actions)"]);
 
     assert_has(&project.shell("rconctl stack rm shop", 0), &["Removing service shop_web", "Removing network shop_default"]);
-    assert_has(&project.shell("rconctl stack history shop", 1), &["shop"]);
+    assert_has(&project.shell("rconctl stack history shop", 1), &["nothing found in stack: shop"]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
             return Ok(login.map(|op| Change::new(vec![op])));
         }
         if force_update(Some(&spec)) <= force_update(service.spec.as_ref()) {
-            spare_running_job(state, id, &spec)?;
+            spare_running_job(state, id, &spec, ServiceChange::Update)?;
         }
         let ops = [update_op(service, &spec, ServiceChange::Update)].into_iter().chain(login).collect();
         checked(state, ops, &[(service.spec.as_ref(), Some(&spec))], &unprotect).map(Some)
@@ -82,7 +82,7 @@ pub(super) async fn roll_back(shared: &Shared, request: v1::ServiceChangeRequest
                 .hint("it was never updated, or its last update was rolled back automatically")
         })?;
         check_runnable(state, spec)?;
-        spare_running_job(state, id, spec)?;
+        spare_running_job(state, id, spec, ServiceChange::Rollback)?;
         let ops = vec![update_op(service, spec, ServiceChange::Rollback)];
         checked(state, ops, &[(service.spec.as_ref(), Some(spec))], &request.unprotect).map(Some)
     })
@@ -162,12 +162,14 @@ async fn change(
 }
 
 /// Refuses a specification that would replace the running task of an unscheduled job.
-fn spare_running_job(state: &State, id: ServiceId, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+fn spare_running_job(state: &State, id: ServiceId, spec: &v1::ServiceSpec, kind: ServiceChange) -> Result<(), Failure> {
     let old = state.service(id).and_then(|service| service.spec.as_ref()).filter(|old| old.runs_once());
     let Some((old, task)) = old.and_then(|old| Some((old, state.running_job(id)?))) else { return Ok(()) };
     let keeps_task = (old.task == spec.task && old.endpoint == spec.endpoint)
         || rcon_planner::is_current(state, &v1::Service { spec: Some(spec.clone()), ..Default::default() }, task);
-    if keeps_task && spec.runs_once() {
+    // A run continues with its own specification if the job gets a schedule, or had one when the run began.
+    let is_continued = rcon_planner::status_after(state.service(id), spec, kind, 0).job.is_some_and(|job| job.continued_replicas.is_some());
+    if is_continued || (keeps_task && spec.runs_once()) {
         return Ok(());
     }
     let name = &old.name;

@@ -6,7 +6,7 @@ use rcon_rpc::batches::collect;
 use rcon_rules::text::time_text;
 use serde_json::{Value, json};
 
-use super::{stack_name, with_namesake};
+use super::{existing_services, stack_name, with_namesake};
 use crate::{
     clock::age_text,
     connect::Agent,
@@ -45,6 +45,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Ok(history) => history.releases,
         Err(status) => return Err(with_namesake(agent, &args.stack, status.into()).await),
     };
+    if releases.is_empty() {
+        Box::pin(existing_services(agent, &args.stack)).await?;
+    }
     let is_table = args.format.format.as_deref().is_none_or(|format| format == "table");
     let rows: Vec<Value> = releases.iter().map(|release| row(release, args.format.no_trunc, is_table)).collect();
     list(&args.format, &COLUMNS, &rows)
