@@ -71,8 +71,10 @@ fn renaming_a_service_fails_no_request_and_neither_does_a_successor_that_never_s
     assert_eq!(cluster.rconctl("h1").line("service ls --format {{.Name}}").unwrap().trim(), "shop_site");
 
     let task = cluster.rconctl("h1").wait_for_tasks("shop_site", 1).remove(0).id;
-    let (error, responses) = deploy(&cluster, &service("broken", "h2", 200, "").replace("sleep 1", "exit 1"));
-    assert!(error.is_some_and(|error| error.contains("release 3 of stack shop has failed")));
+    // With unlimited restarts, the leader would wait for a minute.
+    let broken = service("broken", "h2", 200, "").replace("sleep 1", "exit 1") + "      restart_policy: {max_attempts: 2, delay: 100ms}\n";
+    let (error, responses) = deploy(&cluster, &broken);
+    assert!(error.as_ref().is_some_and(|error| error.contains("release 3 of stack shop has failed")), "{error:?}");
     assert_eq!(responses, ["site 200"]);
     assert_eq!(cluster.rconctl("h1").wait_for_tasks("shop_site", 1)[0].id, task);
 

@@ -104,7 +104,11 @@ fn an_update_ends_a_running_job_only_with_force() {
     let h1 = cluster.rconctl("h1");
     h1.line(&format!("service create -d --no-resolve-image --name job --mode replicated-job --stop-grace-period 0s {IMAGE} sleep 1000"))
         .unwrap();
-    h1.wait_for_tasks("job", 1);
+    eventually("the job runs", || {
+        let tasks = h1.tasks("job")?;
+        ensure!(tasks.iter().any(|task| task.state == "Running"), "{tasks:?}");
+        Ok(())
+    });
     h1.line("service update -d --label-add team=data job").unwrap();
     assert_refused(h1.line("service update -d --env-add STEP=2 job"), "job `job` is running");
     h1.line("service update -d --force --env-add STEP=2 job").unwrap();

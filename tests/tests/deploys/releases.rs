@@ -31,7 +31,8 @@ impl Site {
     /// Runs a script in the directory, and returns all its output.
     #[track_caller]
     fn shell(&self, script: &str, code: i32) -> String {
-        let script = format!("cd {} && {{ {script}; }} 2>&1", self.directory.display());
+        // A redirection of the group would leave a copy of the original pipe open in a background job.
+        let script = format!("exec 2>&1; cd {} && {{ {script}; }}", self.directory.display());
         let finished = self.cluster.lab.run("h1", &["sh", "-c", &script]).unwrap();
         assert_eq!(finished.status.code(), Some(code), "{finished:?}");
         finished.stdout

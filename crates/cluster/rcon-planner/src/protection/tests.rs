@@ -30,7 +30,8 @@ const OPENINGS: [(&str, &str); 13] = [
     ("a.org/admin:80,allow=::1", "a.org/admin"),
     ("a.org/admin:80,auth=u a.org/api:80,strip", "a.org/api/admin"),
     ("a.org/admin:80,auth=u,strip a.org:80", "a.org"),
-    ("a.org/admin:80,auth=u b.org:80,allow=::/0", "b.org/admin"),
+    // Each route gets around the restriction of the other.
+    ("a.org/admin:80,auth=u b.org:80,allow=::/0", "a.org/admin b.org/admin"),
     ("a.org/admin:80,auth=u *.a.org:80", "*.a.org/admin"),
     ("a.org/admin:80,auth=u b.org/admin/users:80", "b.org/admin/users"),
     ("a.org/admin:80,auth=u a.org/admin/users:81", "a.org/admin/users"),
@@ -76,6 +77,9 @@ fn a_rollback_that_keeps_protection_opens_nothing() {
     let mut restored = spec("a", "a.org:81");
     assert_eq!(keep(&mut restored, &current), ["service `a` keeps the protection of a.org/admin"]);
     assert_eq!(restored, spec("a", "a.org:81 a.org/admin:81,auth=u"));
+    let mut restored = spec("a", "a.org/admin:80,auth=u b.org:80,allow=::/0");
+    assert_eq!(keep(&mut restored, &current), ["service `a` keeps the protection of b.org/admin"]);
+    assert_eq!(restored, spec("a", "a.org/admin:80,auth=u b.org:80,allow=::/0 b.org/admin:80,allow=::/0,auth=u"));
 }
 
 #[test]

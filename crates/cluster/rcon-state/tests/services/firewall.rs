@@ -2,7 +2,7 @@
 
 use rcon_proto::{
     services::STACK_LABEL,
-    v1::{self, PublishMode, ServiceChange, op::Op},
+    v1::{self, PublishMode, ServiceChange, VerdictState, op::Op},
 };
 use rcon_state::State;
 
@@ -47,6 +47,7 @@ fn a_port_from_before_level_8_is_exempt_until_it_is_removed_or_reaches_further()
     ] {
         world.run([world.change(1, ServiceChange::Update, Some(web(&ports)))]);
         assert_eq!(firewalled(&world), expected);
+        world.apply([world.judge(1, VerdictState::Serving)]).unwrap();
     }
     world.run([world.change(1, ServiceChange::Rollback, None)]);
     assert_eq!(firewalled(&world), [80, 81, 83]);
@@ -56,7 +57,7 @@ fn a_port_from_before_level_8_is_exempt_until_it_is_removed_or_reaches_further()
 fn the_rollback_of_a_stack_keeps_an_exemption() {
     let of_stack = |target| v1::ServiceSpec { labels: [(STACK_LABEL.into(), "shop".into())].into(), ..web(&[port(80, target)]) };
     let mut world = upgraded_with(of_stack(80));
-    world.run([world.change(1, ServiceChange::Update, Some(of_stack(8000)))]);
+    world.run([world.commit(world.deploy([of_stack(8000)]))]);
     world.run([world.commit(world.rollback_to(1))]);
     assert_eq!(world.service(1).ports, [port(80, 80)]);
     assert!(firewalled(&world).is_empty());

@@ -131,16 +131,13 @@ fn a_task_that_is_restarted_with_an_earlier_template_has_its_network_alias_and_v
 
 #[test]
 fn a_released_vip_is_remembered_while_a_rollback_could_want_it() {
-    let status = |state: v1::UpdateState| {
-        Some(v1::ServiceStatus { update: Some(v1::UpdateStatus { state: state.into(), ..Default::default() }), job: None })
-    };
-    for (state, is_remembered) in [(v1::UpdateState::Paused, true), (v1::UpdateState::Completed, false)] {
+    for (verdict, is_remembered) in [(v1::VerdictState::Failed, true), (v1::VerdictState::Serving, false)] {
         let mut world = serving_world();
+        world.apply([world.judge(1, v1::VerdictState::Serving)]).unwrap();
         let before = world.service(1).addresses.clone();
         update(&mut world, on_network(OTHER_NETWORK, "www"));
-        let spec_version = world.service(1).spec_version;
-        let set = v1::SetServiceStatus { service_id: id(1), spec_version, status: status(state) };
-        world.run([report(10, 2, TaskState::Shutdown), Op::SetServiceStatus(set)]);
+        world.run([report(10, 2, TaskState::Shutdown)]);
+        world.apply([world.judge(1, verdict)]).unwrap();
         update(&mut world, on_network(OTHER_NETWORK, "site"));
         assert_eq!(world.service(1).released_addresses.len(), usize::from(is_remembered));
         world.run([world.change(1, ServiceChange::Rollback, None)]);

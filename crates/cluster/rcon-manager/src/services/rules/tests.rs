@@ -79,8 +79,9 @@ fn a_service_leaves_its_internal_or_encrypted_networks_only_if_it_is_named() {
     let mut fixture = Fixture::new();
     let (plain, encrypted, internal) =
         (fixture.add_network("plain", false), fixture.add_network("safe", true), NetworkId::from_bytes([7; 16]));
-    let spec = Some(v1::NetworkSpec { name: "back".into(), driver: "overlay".into(), internal: true, ..Default::default() });
-    fixture.apply(vec![Op::CreateNetwork(v1::Network { id: convert::id_bytes(internal), spec, ..Default::default() })]);
+    let mut spec = v1::NetworkSpec { name: "back".into(), driver: "overlay".into(), internal: true, ..Default::default() };
+    spec.set_encrypted(false);
+    fixture.apply(vec![Op::CreateNetwork(v1::Network { id: convert::id_bytes(internal), spec: Some(spec), ..Default::default() })]);
     let cases = [
         (vec![internal], vec![internal, plain], true),
         (vec![internal], vec![], true),
