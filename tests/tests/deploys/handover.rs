@@ -35,6 +35,11 @@ fn service(name: &str, host: &str, status: u16, route: &str) -> String {
     )
 }
 
+/// The service, whose page first runs this line of shell.
+fn with_prelude(service: &str, line: &str) -> String {
+    service.replace("'#!/bin/sh'", &format!("'#!/bin/sh' '{line}'"))
+}
+
 /// The body and the status of a response through h1, such as `web 200`.
 fn ask(cluster: &Cluster) -> String {
     let curl = ["curl", "-s", "--noproxy", "*", "-m", "9", "-w", " %{http_code}", "-HHost:a.test", "127.0.0.1"];
@@ -93,7 +98,9 @@ fn new_tasks_that_answer_with_server_errors_are_rolled_back_without_any_client()
     assert_eq!(deploy(&cluster, &service("web", "h1", 200, "")).0, None);
     let file = cluster.lab.directory().join("compose.yaml");
     for name in ["web", "site"] {
-        fs::write(&file, format!("services:\n{}", service(name, "h1", 500, ""))).unwrap();
+        // It answers one request, which is that of its node.
+        let broken = with_prelude(&service(name, "h1", 500, ""), r#"mkdir /asked 2>/dev/null && printf "Status: 200 X\r\n\r\n" && exit"#);
+        fs::write(&file, format!("services:\n{broken}")).unwrap();
         let error = cluster.rconctl("h1").fail(&["stack", "deploy", "--prune", "-c", file.to_str().unwrap(), "shop"]).unwrap();
         assert!(error.contains("5xx"), "{error}");
         assert_eq!(ask(&cluster), "web 200");
@@ -103,4 +110,28 @@ fn new_tasks_that_answer_with_server_errors_are_rolled_back_without_any_client()
             Ok(())
         });
     }
+}
+
+#[test]
+fn a_new_task_gets_no_request_until_it_answers_like_the_old_one() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    // It has half of the deadline to answer.
+    let release = |name, status| service(name, "h1", status, "") + "      x-rcon: {update_deadline: 16s}\n";
+    assert_eq!(deploy(&cluster, &release("web", 200)).0, None);
+    for (broken, expected) in [
+        (release("web", 500), "with status 500"),
+        (release("site", 500) + "      restart_policy: {condition: none}\n", "with status 500"),
+        (with_prelude(&release("web", 200), "sleep 100"), "answer HTTP requests"),
+    ] {
+        let (error, responses) = deploy(&cluster, &broken);
+        assert!(error.as_ref().is_some_and(|error| error.contains(expected) && error.contains("rolled back")), "{error:?}");
+        assert_eq!(responses, ["web 200"]);
+    }
+    let cold = r#"test -e /warm || { printf "Status: 503 X\r\n\r\n"; exit; }"#;
+    let warming = with_prelude(&release("web", 200), cold).replace("sleep 1", "(sleep 3; touch /warm) &");
+    assert_eq!(deploy(&cluster, &warming), (None, vec!["web 200".to_owned()]));
 }

@@ -1,6 +1,6 @@
 //! The TCP ports that a task is expected to listen on, and the words for those that it does listen on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::v1;
 
@@ -8,12 +8,29 @@ use crate::v1;
 pub const MAX_LISTED_PORTS: usize = 64;
 /// From here on, a port may have been chosen by the kernel: the default of `net.ipv4.ip_local_port_range`.
 pub const FIRST_EPHEMERAL_PORT: u32 = 32_768;
+/// Begins the error of a task that has failed because of [`v1::ListenWait::answering_ports`].
+pub const UNANSWERED: &str = "the task did not become ready";
 
 impl v1::Template {
     /// The tasks' ports that routes lead to.
     #[must_use]
     pub fn routed_ports(&self) -> BTreeSet<u32> {
         self.routes.iter().map(|route| route.port).collect()
+    }
+
+    /// The route that a task's node asks it for on each port: the first with the shortest path among those that speak plain HTTP.
+    #[must_use]
+    pub fn checked_routes(&self) -> BTreeMap<u32, &v1::Route> {
+        let mut checked = BTreeMap::new();
+        for route in &self.routes {
+            if route.protocol() == v1::RouteProtocol::Http && route.tls() != v1::RouteTls::Passthrough {
+                let first = checked.entry(route.port).or_insert(route);
+                if route.path.len() < first.path.len() {
+                    *first = route;
+                }
+            }
+        }
+        checked
     }
 
     /// The targets of the published TCP ports.
@@ -45,7 +62,7 @@ impl v1::ListeningPorts {
 
     /// Cuts each list to [`MAX_LISTED_PORTS`].
     pub fn truncate(&mut self) {
-        for list in [&mut self.ports, &mut self.loopback, &mut self.missing] {
+        for list in [&mut self.ports, &mut self.loopback, &mut self.missing, &mut self.answering, &mut self.silent] {
             list.truncate(MAX_LISTED_PORTS);
         }
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use rcon_proto::{Message, convert, services::REPORT_BATCH, v1};
-use rcon_state::{State, limits::MAX_STATUS_TEXT};
+use rcon_state::{State, limits::MAX_STATUS_TEXT, migrate};
 use rcon_types::{MutexExt, NodeId, TaskId};
 use tokio::{
     sync::Notify,
@@ -48,6 +48,7 @@ impl TaskReports {
             for text in [&mut status.error, &mut status.hint] {
                 text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
             }
+            migrate::restrict_status(state, &mut status);
             if status.encoded_len() > STATUS_BYTES {
                 continue;
             }

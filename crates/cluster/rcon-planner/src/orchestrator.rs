@@ -3,6 +3,7 @@
 //! Each slot is decided by itself, from its own tasks (`replica`, `job`). What involves several slots (scaling, parallelism, the
 //! failure ratio, a job's concurrency) is decided here from the slots' summaries, which are kept up to date as slots change.
 
+mod answer_wait;
 mod attempt;
 mod census;
 mod context;

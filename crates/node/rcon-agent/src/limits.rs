@@ -27,6 +27,14 @@ pub const MISSING_PORT_POLL: Duration = Duration::from_secs(5);
 pub const LISTENER_POLL: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
 /// For this long after a task's start, a change of its ephemeral ports is reported. An FTP server changes them all the time.
 pub const EPHEMERAL_PORT_REPORTS: Duration = Duration::from_secs(60);
+/// How long a task may take to answer one HEAD request of its node.
+pub const CHECK: Duration = Duration::from_secs(60);
+/// The shortest and the longest pause before the next one, while it has not answered.
+pub const CHECK_PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// How much of the response is read.
+pub const CHECK_BYTES: u64 = 64 * 1024;
+/// How long the task has to close the connection after its status line.
+pub const CHECK_CLOSE: Duration = Duration::from_millis(100);
 /// The least `--stop-drain` for a stop that is requested on the node, since the task's networks may go with it.
 pub const REQUESTED_DRAIN: Duration = Duration::from_secs(1);
 /// How long a task without `--stop-drain` may finish its requests.

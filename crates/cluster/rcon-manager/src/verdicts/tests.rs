@@ -68,7 +68,7 @@ impl Site {
     }
 
     fn listen(&mut self, ports: &[u32], missing: &[u32]) {
-        let listening = Some(Box::new(v1::ListeningPorts { ports: ports.to_vec(), missing: missing.to_vec(), loopback: Vec::new() }));
+        let listening = Some(Box::new(v1::ListeningPorts { ports: ports.to_vec(), missing: missing.to_vec(), ..Default::default() }));
         self.report(v1::TaskStatus { state: TaskState::Running.into(), listening, ..Default::default() });
     }
 
@@ -131,6 +131,17 @@ fn a_route_to_a_closed_port_fails_until_the_task_listens() {
     site.listen(&[8000], &[80]);
     assert_eq!(site.judge(), (VerdictState::Failed, 10));
     assert!(site.service().verdict.as_ref().unwrap().reason.contains("accepts no connections on port 80"));
+    site.listen(&[80], &[]);
+    assert_eq!(site.judge().0, VerdictState::Serving);
+}
+
+#[test]
+fn a_new_service_fails_while_its_tasks_leave_their_first_request_open() {
+    let mut site = Site::routed();
+    site.proxies_see(None);
+    let listening = Some(Box::new(v1::ListeningPorts { ports: vec![80], silent: vec![80], ..Default::default() }));
+    site.report(v1::TaskStatus { state: TaskState::Running.into(), listening, ..Default::default() });
+    assert_eq!(site.judge(), (VerdictState::Failed, 65));
     site.listen(&[80], &[]);
     assert_eq!(site.judge().0, VerdictState::Serving);
 }

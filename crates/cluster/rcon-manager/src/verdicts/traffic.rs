@@ -28,6 +28,8 @@ const PROXY_WAIT_MS: u64 = 15_000;
 const CHECK_MS: u64 = 1_000;
 /// How long new tasks may answer mostly with 5xx.
 const SERVER_ERRORS_MS: u64 = 10_000;
+/// How long the tasks of a service that has never served may leave their first request open.
+const SILENCE_MS: u64 = 60_000;
 
 /// `None` if all answer.
 pub(super) fn judge(state: &State, id: ServiceId, view: &v1::ServiceView, clock: &mut Clock) -> Option<Judgement> {
@@ -58,8 +60,9 @@ pub(super) fn server_errors(state: &State, id: ServiceId, view: &v1::ServiceView
     }
     if state.has_server_errors(id) {
         let message = format!("service `{name}` answers most requests with a 5xx status, which it did not before");
+        let hint = format!("see `rconctl service logs {name}`; a slow start needs a health check");
         let is_due = clock.lasts(Condition::ServerErrors, SERVER_ERRORS_MS);
-        return Some(failed_if(is_due, failure(message, format!("see `rconctl service logs {name}`"))));
+        return Some(failed_if(is_due, failure(message, hint)));
     }
     let has_moved = service.previous_spec.as_ref().is_some_and(|previous| previous.routes != spec.routes);
     let changed_ms = observed::serving(state, id).map(|task| task.running_ms).chain(has_moved.then_some(service.updated_ms)).max()?;
@@ -83,15 +86,18 @@ fn failed_if(is_due: bool, failure: Failure) -> Judgement {
 fn of_routes(state: &State, id: ServiceId, spec: &v1::ServiceSpec, clock: &mut Clock) -> Option<Judgement> {
     spec.routes.first()?;
     let reports: Vec<&v1::ListeningPorts> = observed::serving(state, id).filter_map(v1::Task::listening).collect();
+    let is_new = state.service(id).is_some_and(|service| !service.has_served && !service.previous_has_served);
     let mut judgement = None;
     for view in routes::views(state, spec.routes.iter().map(|route| (id, route))) {
         let port = view.route.as_ref().map_or(0, |route| route.port);
         let is_closed = reports.iter().any(|report| report.missing.contains(&port));
         // The route has moved to a port of which no node has reported yet, so its connection is that to the old port.
         let is_unconfirmed = port != 0 && !is_closed && reports.iter().any(|report| !report.ports.contains(&port));
+        let is_silent = is_new && !reports.is_empty() && reports.iter().all(|report| report.silent.contains(&port));
         let (patience_ms, fails) = match view.state() {
             RouteState::Failing => (if is_closed { LISTEN_DELAY_MS } else { PROXY_WAIT_MS }, true),
             _ if !view.awaited_nodes.is_empty() && routes::is_unreached(state, &view) => (2 * PROXY_WAIT_MS, true),
+            _ if is_silent => (SILENCE_MS, true),
             _ if !view.awaited_nodes.is_empty() => (PROXY_WAIT_MS, false),
             _ if is_unconfirmed => (LISTEN_DELAY_MS, false),
             RouteState::Degraded => (REPORT_DELAY_MS, false),
@@ -100,8 +106,13 @@ fn of_routes(state: &State, id: ServiceId, spec: &v1::ServiceSpec, clock: &mut C
         if !clock.lasts(Condition::Routes, patience_ms) {
             judgement = Some(Judgement::Verifying(None));
         } else if fails {
-            let ((cause, hint), message) =
-                (route_problem(&view), format!("route {} of service `{}` does not answer", url(&view), spec.name));
+            let (cause, hint) = if patience_ms == SILENCE_MS {
+                let hint = format!("see `rconctl service logs {}`; a slow start needs a health check or a longer `monitor`", spec.name);
+                (format!("the tasks accept connections on port {port}, but send no response"), hint)
+            } else {
+                route_problem(&view)
+            };
+            let message = format!("route {} of service `{}` does not answer", url(&view), spec.name);
             return Some(Judgement::Failed(Failure { causes: vec![cause], ..failure(message, hint) }));
         }
     }

@@ -25,7 +25,7 @@ const FURTHER_PORTS_MS: u64 = 60_000;
 /// A task that has run for less than this may still open a port.
 const SETTLED_MS: u64 = 120_000;
 /// How many tasks outside the slot are looked at, so that the cost of a new task does not grow with its service.
-const EXAMINED_TASKS: usize = 32;
+pub(super) const EXAMINED_TASKS: usize = 32;
 
 impl SlotPlanner<'_> {
     /// The wait of a task that is created in this slot.
@@ -58,7 +58,7 @@ impl SlotPlanner<'_> {
             replaces_serving_task: self.tasks.iter().any(|(_, task)| serves(task)),
             deadline_ms: context.rollout.deadline_ms,
         };
-        decide(context.template, typical_report(&reports, &awaited), start)
+        decide(context.template, typical_report(&reports, &awaited), start).map(|wait| self.with_answers(wait, cause))
     }
 
     fn sibling<'task>(&self, task: &'task v1::Task) -> Sibling<'task> {
@@ -120,7 +120,7 @@ fn decide(template: &v1::Template, other: Option<&v1::ListeningPorts>, start: St
         timeout_ms: timeout_ms.min(deadline_ms.unwrap_or(u64::MAX) / 2),
         ports: known.union(&routed).copied().take(MAX_LISTED_PORTS).collect(),
         required_ports: required.into_iter().take(MAX_LISTED_PORTS).collect(),
-        inherited_ports: Vec::new(),
+        ..Default::default()
     })
 }
 
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn the_wait_follows_from_the_ports_of_another_task() {
         let after = |ports: &[u32], missing: &[u32], is_update| {
-            let other = v1::ListeningPorts { ports: ports.to_vec(), missing: missing.to_vec(), loopback: Vec::new() };
+            let other = v1::ListeningPorts { ports: ports.to_vec(), missing: missing.to_vec(), ..Default::default() };
             decide(&template(), Some(&other), Start { is_update, replaces_serving_task: missing.is_empty(), ..Start::default() })
                 .map(|wait| (wait.timeout_ms, wait.ports, wait.required_ports))
         };

@@ -1,6 +1,9 @@
 //! Advances a service's status: pauses, rolls back or completes an update, and begins and ends the runs of a scheduled job.
 
-use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
+use rcon_proto::{
+    listening::{UNANSWERED, port_list},
+    v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op},
+};
 use rcon_state::migrate;
 
 use super::{Context, attempt::Attempt, census::Census, task};
@@ -127,7 +130,9 @@ fn describe_failure(context: &Context<'_>, census: &Census) -> String {
     let Some(task) = failed.max_by_key(|task| task::status_ms(task)) else { return "a task failed".to_owned() };
     let name = task.name(&context.spec.name);
     if task::end(task).is_some_and(|end| end.by_itself) {
-        return format!("task {name} failed: {}", task::describe_end(task));
+        let unanswered = task.status.as_ref().filter(|status| status.error.starts_with(UNANSWERED));
+        let remedy = unanswered.map(|status| format!("; {}", status.hint)).unwrap_or_default();
+        return format!("task {name} failed: {}{remedy}", task::describe_end(task));
     }
     let late = format!("task {name} was not running within the deadline of {deadline_s} s");
     let pending = rcon_types::TaskId::from_slice(&task.id).ok().filter(|_| task.state() == TaskState::Pending);
@@ -136,7 +141,8 @@ fn describe_failure(context: &Context<'_>, census: &Census) -> String {
         Some(reason) => format!("{late}: {reason}"),
         None => match task::origin(task).listen_wait.as_ref().filter(|wait| task.assigned_ms != 0 && !wait.required_ports.is_empty()) {
             Some(wait) => {
-                format!("{late}; to count as running, it has to listen on {}", rcon_proto::listening::port_list(&wait.required_ports))
+                let answers = if wait.answering_ports.is_empty() { "" } else { " and answer HTTP requests without a 5xx status" };
+                format!("{late}; to count as running, it has to listen on {}{answers}", port_list(&wait.required_ports))
             }
             None => late,
         },

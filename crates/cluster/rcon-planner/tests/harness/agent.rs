@@ -60,7 +60,7 @@ impl Container {
             (TaskState::Ready, ..) if self.task.desired_state() > TaskState::Ready => Some(status(TaskState::Starting)),
             (TaskState::Starting, image @ ("server" | "loopback"), 1_000..) => {
                 let (ports, loopback) = if image == "server" { (vec![80], Vec::new()) } else { (Vec::new(), vec![80]) };
-                let listening = Some(Box::new(v1::ListeningPorts { ports, loopback, missing: Vec::new() }));
+                let listening = Some(Box::new(v1::ListeningPorts { ports, loopback, ..Default::default() }));
                 Some(v1::TaskStatus { listening, ..status(TaskState::Running) })
             }
             (TaskState::Starting, image, 1_000..) if image != "unhealthy" => Some(status(TaskState::Running)),

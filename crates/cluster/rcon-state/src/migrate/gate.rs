@@ -44,6 +44,15 @@ pub fn restrict(state: &State, txn: &mut v1::Txn) {
     }
 }
 
+/// Before the migration, drops from a node's report what the previous format lacks. The node repeats its report until the state has it all.
+/// No task has to answer meanwhile, since none is known to have answered.
+pub fn restrict_status(state: &State, status: &mut v1::TaskStatus) {
+    if let Some(ports) = status.listening.as_mut().filter(|_| !is_current(state)) {
+        ports.answering.clear();
+        ports.silent.clear();
+    }
+}
+
 /// It names every operation, so that a new one needs a decision.
 fn keeps_running(state: &State, op: &Op, has_certificate: bool) -> bool {
     match op {

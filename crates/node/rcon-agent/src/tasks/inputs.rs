@@ -1,6 +1,6 @@
 //! What the decisions about a task are made from: its assignment, and what the node has observed of it.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use rcon_operations::TaskContainer;
 use rcon_proto::v1::{self, TaskStatus};
@@ -62,6 +62,8 @@ pub struct Observed {
     pub rival: Option<String>,
     /// Its sockets, where [`Action::ReadSockets`](super::Action::ReadSockets) has read them.
     pub sockets: Option<Sockets>,
+    /// By port, how the last of its node's HEAD requests has ended.
+    pub answers: BTreeMap<u32, Answer>,
     /// The requests on those sockets, since its release.
     pub requests: Requests,
     /// How long ago it was first seen running.
@@ -89,6 +91,7 @@ impl Observed {
             image_warning: None,
             rival: None,
             sockets: None,
+            answers: BTreeMap::new(),
             requests: Requests::NONE,
             since_start: Duration::ZERO,
             withdrawal_requested: false,
@@ -96,6 +99,33 @@ impl Observed {
             since_release: Duration::ZERO,
             since_exit: Duration::ZERO,
         }
+    }
+}
+
+/// The end of a HEAD request to a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Answer {
+    /// What the task has sent.
+    pub reply: Reply,
+    /// The time since the first request to its port began.
+    pub after: Duration,
+}
+
+/// What a task has sent for a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reply {
+    /// A response with this status.
+    Status(u16),
+    /// The connection has ended without one.
+    Invalid,
+    /// Nothing in time.
+    Silence,
+}
+
+impl Reply {
+    /// Whether it is a response, and no server error. 501 only says that the method is unknown.
+    pub(super) const fn is_good(self) -> bool {
+        matches!(self, Self::Status(0..=499 | 501))
     }
 }
 

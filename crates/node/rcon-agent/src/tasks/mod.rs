@@ -8,6 +8,7 @@
 //! is created, started for the first time, stopped on request or removed.
 
 mod certificate;
+mod checks;
 mod executor;
 mod in_flight;
 mod inputs;
@@ -27,7 +28,7 @@ mod traffic;
 mod worker;
 
 pub use executor::TaskFiles;
-pub use inputs::{Assigned, Assignment, Observed};
+pub use inputs::{Answer, Assigned, Assignment, Observed, Reply};
 pub use markers::{StartMarkers, Started};
 pub use runner::Runner;
 pub use secret_files::SecretFiles;

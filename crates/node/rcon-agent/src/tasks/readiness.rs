@@ -1,15 +1,15 @@
-//! Whether a new task listens, so that it may get traffic, and what its status says about its ports. Pure.
+//! Whether a new task listens and answers, so that it may get traffic, and what its status says about its ports. Pure.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use rcon_proto::{
-    listening::{FIRST_EPHEMERAL_PORT, port_list},
+    listening::{FIRST_EPHEMERAL_PORT, UNANSWERED, port_list},
     v1::{self, TaskState, TaskStatus},
 };
 
 use super::{
-    inputs::{Assigned, Observed},
-    status::one_line,
+    inputs::{Assigned, Observed, Reply},
+    status::{failed, one_line},
 };
 use crate::limits::{CHANGED_PORT_LISTEN, EPHEMERAL_PORT_REPORTS, LISTENER_POLL, MISSING_PORT_POLL, SOCKET_POLL, TASK_LISTEN};
 
@@ -33,15 +33,37 @@ impl<'a> Readiness<'a> {
             }
         }
         found.missing = awaited.iter().copied().filter(|port| found.ports.binary_search(port).is_err()).collect();
+        for port in assigned.template.checked_routes().into_keys() {
+            let reply = observed.answers.get(&port).map(|answer| answer.reply);
+            if reply.is_some_and(Reply::is_good) || assigned.task.listening().is_some_and(|logged| logged.answering.contains(&port)) {
+                found.answering.push(port);
+            } else if found.ports.contains(&port) && reply.is_none_or(|reply| reply == Reply::Silence) {
+                found.silent.push(port);
+            }
+        }
         Self { assigned, observed, awaited, found }
+    }
+
+    /// The routes that the task is to be asked for: it listens on their ports, and has not answered there.
+    pub fn unanswered_routes(&self) -> Vec<&'a v1::Route> {
+        let assigned: &'a Assigned = self.assigned;
+        let routes = assigned.template.checked_routes().into_values();
+        routes.filter(|route| self.found.ports.contains(&route.port) && !self.found.answering.contains(&route.port)).collect()
+    }
+
+    /// A port on which it has to answer yet.
+    fn awaited_answer(&self) -> Option<u32> {
+        let wait = self.assigned.task.origin.as_ref()?.listen_wait.as_ref()?;
+        self.unanswered_routes().into_iter().map(|route| route.port).find(|port| wait.answering_ports.contains(port))
     }
 
     /// Whether the task does not count as running yet.
     pub fn is_starting(&self) -> bool {
+        self.assigned.task.state() < TaskState::Running && (self.awaits_listener() || self.awaited_answer().is_some())
+    }
+
+    fn awaits_listener(&self) -> bool {
         let (task, observed) = (&self.assigned.task, self.observed);
-        if task.state() >= TaskState::Running {
-            return false;
-        }
         if self.found.missing.is_empty() {
             return self.inherited_wait().is_some_and(|(_, limit)| observed.since_start < limit);
         }
@@ -105,8 +127,12 @@ impl<'a> Readiness<'a> {
         }
         let is_slow = self.observed.since_start >= TASK_LISTEN;
         // It enters DNS when it would count as running without the leader's wait.
-        status.awaits_port = is_slow || !self.lacks_first_port();
-        if is_slow {
+        let unanswered = self.awaited_answer().filter(|_| !self.awaits_listener());
+        status.awaits_port = is_slow || (unanswered.is_none() && !self.lacks_first_port());
+        if let Some(port) = unanswered.filter(|_| is_slow) {
+            let reply = self.observed.answers.get(&port).map_or(Reply::Silence, |answer| answer.reply);
+            status.error = format!("waiting for the task to answer like those before it; {}", describe(port, reply));
+        } else if is_slow {
             let inherited = self.inherited_wait();
             self.found.truncate();
             let awaited = inherited.map_or_else(
@@ -141,6 +167,31 @@ impl<'a> Readiness<'a> {
     }
 }
 
+/// The status of a new task that has not answered in its time, also after it was stopped for that. An open request is waited for.
+pub fn failure(assigned: &Assigned, observed: &Observed) -> Option<TaskStatus> {
+    let task = &assigned.task;
+    let wait = task.origin.as_ref()?.listen_wait.as_ref().filter(|_| task.state() < TaskState::Running && !task.is_meant_to_stop())?;
+    let has_health_check = observed.container.as_ref()?.health.is_some();
+    let limit = Duration::from_millis(if has_health_check { wait.healthy_answer_ms } else { wait.answer_ms });
+    let (port, answer) = wait.answering_ports.iter().find_map(|port| {
+        let answer = observed.answers.get(port).filter(|answer| !answer.reply.is_good() && answer.after >= limit)?;
+        assigned.template.checked_routes().contains_key(port).then_some((*port, answer))
+    })?;
+    let error = format!("{UNANSWERED} within {} s: {}, unlike the tasks before it", limit.as_secs(), describe(port, answer.reply));
+    Some(failed(
+        &error,
+        "if it starts slowly, give it a health check that passes when it is ready, or a longer `monitor` (--update-monitor)",
+    ))
+}
+
+fn describe(port: u32, reply: Reply) -> String {
+    match reply {
+        Reply::Status(status) => format!("it answers a HEAD request on port {port} with status {status}"),
+        Reply::Invalid => format!("it sends no HTTP response to a HEAD request on port {port}"),
+        Reply::Silence => format!("it answers nothing to a HEAD request on port {port}"),
+    }
+}
+
 fn loopback_hint(found: &v1::ListeningPorts) -> Option<&'static str> {
     found.missing.iter().any(|port| found.loopback.contains(port)).then_some("make the program listen on 0.0.0.0")
 }
@@ -149,5 +200,5 @@ fn loopback_hint(found: &v1::ListeningPorts) -> Option<&'static str> {
 fn is_equivalent(one: &v1::ListeningPorts, other: &v1::ListeningPorts) -> bool {
     let fixed = |ports: &[u32]| -> Vec<u32> { ports.iter().copied().filter(|port| *port < FIRST_EPHEMERAL_PORT).collect() };
     let key = |report: &v1::ListeningPorts| (report.ports.is_empty(), fixed(&report.ports), fixed(&report.loopback));
-    one.missing == other.missing && key(one) == key(other)
+    one.missing == other.missing && one.answering == other.answering && one.silent == other.silent && key(one) == key(other)
 }

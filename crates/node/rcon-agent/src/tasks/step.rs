@@ -14,7 +14,7 @@ use rcon_types::cluster::HOST_DOWN;
 use super::{
     inputs::{Assigned, Assignment, Observed},
     markers::Started,
-    readiness::Readiness,
+    readiness::{self, Readiness},
     restart::{EndedRun, local_restart_delay},
     status, traffic,
 };
@@ -134,6 +134,9 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
     let action = match traffic::of_assigned(assigned, observed) {
         Some(Traffic::Open) if withdraws => Action::WaitFor(WITHDRAWAL.saturating_sub(observed.since_withdrawal)),
         Some(Traffic::Open) if status.state() == TaskState::Running => {
+            if readiness::failure(assigned, observed).is_some() {
+                return Step { status: None, action: Action::Stop };
+            }
             let readiness = Readiness::of(assigned, observed);
             if readiness.is_starting() {
                 return Step { status: Some(readiness.starting(status)), action: read_sockets(observed.since_start) };
@@ -172,7 +175,10 @@ struct Ended<'a> {
 fn exited(assigned: &Assigned, container: &TaskContainer, ended: Ended<'_>, observed: &Observed) -> (TaskStatus, Action) {
     let is_unwanted = assigned.task.is_meant_to_stop();
     let status = status::exited(container, ended.exit, is_unwanted && ended.stopped, &assigned.template.service_name);
-    let status = observed.requests.with_warning(status);
+    let status = match readiness::failure(assigned, observed).filter(|_| ended.stopped) {
+        Some(failure) => TaskStatus { exit_code: status.exit_code, local_restarts: status.local_restarts, ..failure },
+        None => observed.requests.with_warning(status),
+    };
     let by_user = ended.stopped && status::unhealthy(container).is_none();
     if is_unwanted || by_user || observed.started != Started::ThisBoot {
         return (status, Action::Wait);

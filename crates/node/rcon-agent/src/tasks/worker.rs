@@ -14,10 +14,12 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
+    checks::Checks,
     executor::Executor,
     in_flight::Requests,
     inputs::{Assigned, Assignment, Observed},
     markers::Started,
+    readiness::{self, Readiness},
     request::container_request,
     slots::{Footprint, Occupant},
     sockets::Sockets,
@@ -39,6 +41,7 @@ pub struct Worker {
     /// The ports that were awaited when the sockets were read.
     awaited_ports: BTreeSet<u32>,
     sockets_read: Instant,
+    checks: Checks,
     start_noticed: Option<Instant>,
     withdrawal_noticed: Option<Instant>,
     release_noticed: Option<Instant>,
@@ -60,6 +63,7 @@ impl Worker {
             footprint: None,
             awaited_ports: BTreeSet::new(),
             sockets_read: Instant::now(),
+            checks: Checks::default(),
             start_noticed,
             withdrawal_noticed: None,
             release_noticed,
@@ -122,6 +126,22 @@ impl Worker {
         occupancy.set(self.id, footprint.clone().filter(|_| has_process).map(|footprint| Occupant::new(footprint, assignment)));
         self.observed.rival =
             footprint.filter(|_| may_start).and_then(|footprint| occupancy.rival(&footprint, &self.executor.operations.volumes));
+        self.check(assignment);
+    }
+
+    /// Keeps a request open for each route that the task has yet to answer, unless it is about to stop.
+    fn check(&mut self, assignment: &Assignment) {
+        let observed = &self.observed;
+        if let (Assignment::Assigned(assigned), Some(TaskRun::Running { pid })) =
+            (assignment, observed.container.as_ref().map(|container| &container.run))
+            && is_wanted(assignment)
+            && !traffic::is_withdrawing(observed)
+            && readiness::failure(assigned, observed).is_none()
+        {
+            self.checks.ask(*pid, &Readiness::of(assigned, observed).unanswered_routes());
+        } else {
+            self.checks.ask(0, &[]);
+        }
     }
 
     /// From the assignment, or for a container that has outlived its task, from the engine's record.
@@ -186,6 +206,7 @@ impl Worker {
                 }
                 info!("no manager has recorded the task's exit; restarting it in place");
                 (self.exit_noticed, self.observed.outcome) = (None, None);
+                self.observed.answers.clear();
                 if self.deliver_secrets().await? {
                     self.executor.start(self.id).await?;
                 }
@@ -249,8 +270,16 @@ impl Worker {
         Ok(())
     }
 
+    /// Waits for a change of the assignment or the container, or for the end of a check.
     async fn changed(&mut self) {
-        if self.assignment.changed().await.is_err() {
+        let has_runner = tokio::select! {
+            changed = self.assignment.changed() => changed.is_ok(),
+            (port, answer) = self.checks.ended() => {
+                self.observed.answers.insert(port, answer);
+                true
+            }
+        };
+        if !has_runner {
             // The runner has ended, and is about to abort this worker.
             std::future::pending().await
         }

@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use super::*;
 use crate::{
     limits::{LISTENER_POLL, LOCAL_RESTART_AFTER, MISSING_PORT_POLL, TASK_LISTEN},
-    tasks::Sockets,
+    tasks::{Answer, Reply, Sockets},
 };
 
 const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
@@ -137,6 +137,38 @@ fn a_task_has_the_leaders_time_to_listen_and_never_runs_without_a_required_port(
     assert!(!runs(on_loopback(0)));
     assert_eq!(on_loopback(29).step().status.unwrap().hint, "make the program listen on 0.0.0.0");
     assert!(!runs(new(&[80], 9).with(|case| case.task.set_desired_state(TaskState::Shutdown))));
+}
+
+fn answered(case: Case, reply: Reply, after_s: u64) -> Case {
+    case.with(|case| case.observed.answers = [(80, Answer { reply, after: Duration::from_secs(after_s) })].into())
+}
+
+#[test]
+fn a_task_that_has_to_answer_runs_when_it_does_and_fails_when_its_time_is_over() {
+    let mut new = routed(assigned(Some(RUNNING)), &[80], 99).sockets(80, 0);
+    let wait = new.task.origin.as_mut().unwrap().listen_wait.as_mut().unwrap();
+    (wait.answering_ports, wait.answer_ms, wait.healthy_answer_ms) = (vec![80], 60_000, 10_000);
+    let after = |reply, after_s| answered(new.clone(), reply, after_s);
+    assert_eq!([new.next().0, after(Reply::Status(503), 59).next().0], [Some(TaskState::Starting); 2]);
+    for status in [200, 404, 501] {
+        assert_eq!(after(Reply::Status(status), 70).step().status.unwrap().listening.unwrap().answering, [80]);
+    }
+    assert_eq!(after(Reply::Invalid, 10).health(HealthStatus::Healthy).next(), (None, Action::Stop));
+    for (reply, expected) in [(Reply::Status(500), "with status 500"), (Reply::Silence, "answers nothing")] {
+        assert_eq!(after(reply, 60).next(), (None, Action::Stop));
+        let status = after(reply, 60).with(|case| case.observed.container.as_mut().unwrap().run = exited(0, true)).step().status.unwrap();
+        assert!(status.state() == TaskState::Failed && status.error.contains(expected) && status.hint.contains("monitor"), "{status:?}");
+    }
+}
+
+#[test]
+fn another_task_runs_without_an_answer_and_keeps_one_that_is_logged() {
+    let new = routed(assigned(Some(RUNNING)), &[80], 99).sockets(80, 0);
+    let report = |case: Case| case.step().status.unwrap().listening.map(|report| (report.answering, report.silent)).unwrap();
+    assert_eq!(report(new.clone()), (vec![], vec![80]));
+    assert_eq!(report(answered(new.clone(), Reply::Status(500), 99)), (vec![], vec![]));
+    let logged = answered(new.clone(), Reply::Status(200), 0).step().status;
+    assert_eq!(report(new.with(|case| case.task.status = logged)), (vec![80], vec![]));
 }
 
 #[test]
