@@ -1,17 +1,17 @@
 //! A context with several managers. A command uses the first that answers, and stays with it.
 
 use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
+    sync::{Arc, Mutex, OnceLock},
+    time::{Duration, Instant},
 };
 
 use clap::ArgMatches;
 use futures::{StreamExt, stream::FuturesUnordered};
 use rcon_rpc::{ByteStream, Channel};
-use rcon_types::{ClusterId, Failure, FailureKind, ssh::SshDestination};
+use rcon_types::{ClusterId, Failure, FailureKind, MutexExt, ssh::SshDestination};
 use tokio::time::{sleep, timeout};
 
-use super::ssh::{self, Call};
+use super::ssh::{self, Logins};
 
 /// Makes `dial-stdio` refuse unless its daemon is a working manager of the cluster with this id.
 pub const CLUSTER_VARIABLE: &str = "RCON_DIAL_CLUSTER";
@@ -34,23 +34,24 @@ pub struct Managers {
 type Stream = Box<dyn ByteStream>;
 
 impl Managers {
-    /// A channel to one of them. `ssh` starts with the first call, and a failure is final, as with one host.
+    /// A channel to one of them. `ssh` starts with the first call, and is repeated as with one host.
     pub fn connect(self) -> Channel {
-        let shared = Arc::new((self, OnceLock::<usize>::new(), OnceLock::<Failure>::new()));
+        let shared = Arc::new((self, OnceLock::<usize>::new(), Mutex::new(Logins::default())));
         rcon_rpc::connect_stream(move || {
             let shared = shared.clone();
             async move {
-                let (managers, chosen, refusal) = &*shared;
-                let (at, opened) = match (refusal.get(), chosen.get()) {
-                    (Some(failure), _) => return Err(failure.clone()),
-                    (None, _) if !managers.may_fail_over => (0, Box::pin(managers.open_own()).await),
-                    (None, Some(at)) => managers.open(*at, true).await,
-                    (None, None) => Box::pin(managers.open_any()).await,
+                let (managers, chosen, logins) = &*shared;
+                let may_ask = logins.locked().may_ask(Instant::now())?;
+                let (at, opened) = match chosen.get() {
+                    _ if may_ask && !managers.may_fail_over => (0, Box::pin(managers.open_own()).await),
+                    Some(at) => managers.open(*at, may_ask).await,
+                    None => Box::pin(managers.open_any()).await,
                 };
                 if chosen.set(at).is_ok() && at > 0 {
                     managers.warn_of_failover(at);
                 }
-                opened.map_err(|failure| refusal.get_or_init(|| failure).clone())
+                logins.locked().note(opened.as_ref().err());
+                opened
             }
         })
     }
@@ -104,9 +105,7 @@ impl Managers {
     async fn open(&self, at: usize, may_ask: bool) -> (usize, Result<Stream, Failure>) {
         let (destination, variable) = (&self.hosts[at].1, format!("{CLUSTER_VARIABLE}={}", self.cluster));
         let prefix = if self.may_fail_over { vec!["env", variable.as_str()] } else { Vec::new() };
-        let arguments = ssh::arguments(destination, if may_ask { &[] } else { &["BatchMode=yes"] }, &prefix);
-        let during = format!("could not reach rcond on `{}` through ssh", destination.host);
-        let opened = Box::pin(ssh::open(Call { arguments, input: String::new(), shows_messages: may_ask, during })).await;
+        let opened = Box::pin(ssh::open(ssh::dial(destination, may_ask, &prefix))).await;
         (at, opened.map(|stream| Box::new(stream) as Stream))
     }
 

@@ -4,13 +4,13 @@ use std::{
     convert::Infallible,
     io,
     process::Stdio,
-    sync::{Arc, OnceLock},
-    time::Duration,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
 };
 
 use nix::sys::signal::{SigHandler, Signal, signal};
 use rcon_rpc::{ByteStream, Channel};
-use rcon_types::{Failure, FailureKind, ssh::SshDestination, text::escape_controls_multiline};
+use rcon_types::{Failure, FailureKind, MutexExt, ssh::SshDestination, text::escape_controls_multiline};
 use tokio::{
     io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader},
     process::Child,
@@ -27,6 +27,8 @@ const LOGIN: Duration = Duration::from_secs(120);
 const QUIET_LOGIN: Duration = Duration::from_secs(2);
 /// How long the last messages of a failed `ssh` are waited for.
 const LAST_WORDS: Duration = Duration::from_secs(2);
+/// The pause after a failed reconnection. A firewall may admit only six connections in 30 s.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(6);
 /// The most that is read of a login script's output, and kept of the errors of `ssh`.
 const MAX_OUTPUT_BYTES: u64 = 64 * 1024;
 /// The last lines of those errors that are shown.
@@ -45,21 +47,51 @@ pub struct Call {
     pub during: String,
 }
 
+/// What became of the logins of one command.
+#[derive(Default)]
+pub struct Logins {
+    has_succeeded: bool,
+    failure: Option<(Instant, Failure)>,
+}
+
+impl Logins {
+    /// Whether the next login may ask the user, or the failure that stands for it. A failed first login is final, and so is a refused
+    /// one. Any other is tried again without questions, as the host may be rebooting.
+    pub fn may_ask(&self, now: Instant) -> Result<bool, Failure> {
+        match &self.failure {
+            None => Ok(true),
+            Some((time, failure)) if self.has_succeeded && !has_question(failure) && now >= *time + RECONNECT_PAUSE => Ok(false),
+            Some((_, failure)) => Err(failure.clone()),
+        }
+    }
+
+    /// Notes how a login has ended.
+    pub fn note(&mut self, failure: Option<&Failure>) {
+        self.has_succeeded |= failure.is_none();
+        self.failure = failure.map(|failure| (Instant::now(), failure.clone()));
+    }
+}
+
 /// A channel to the daemon there. `ssh` starts with the first call.
 pub fn connect(destination: SshDestination) -> Channel {
-    // A failed login is not tried again for the next call of the same command, which would ask for the password again.
-    let refusal = Arc::new(OnceLock::<Failure>::new());
-    let during = format!("could not reach rcond on `{}` through ssh", destination.host);
-    let call = Call { arguments: arguments(&destination, &[], &[]), input: String::new(), shows_messages: true, during };
+    let shared = Arc::new((destination, Mutex::new(Logins::default())));
     rcon_rpc::connect_stream(move || {
-        let (call, refusal) = (call.clone(), refusal.clone());
+        let shared = shared.clone();
         async move {
-            match refusal.get() {
-                Some(failure) => Err(failure.clone()),
-                None => Box::pin(open(call)).await.map_err(|failure| refusal.get_or_init(|| failure).clone()),
-            }
+            let (destination, logins) = &*shared;
+            let may_ask = logins.locked().may_ask(Instant::now())?;
+            let opened = Box::pin(open(dial(destination, may_ask, &[]))).await;
+            logins.locked().note(opened.as_ref().err());
+            opened
         }
     })
+}
+
+/// The call of `dial-stdio` there, after the words of `prefix`.
+pub fn dial(destination: &SshDestination, may_ask: bool, prefix: &[&str]) -> Call {
+    let arguments = arguments(destination, if may_ask { &[] } else { &["BatchMode=yes"] }, prefix);
+    let during = format!("could not reach rcond on `{}` through ssh", destination.host);
+    Call { arguments, input: String::new(), shows_messages: may_ask, during }
 }
 
 /// The arguments of `ssh` that run `dial-stdio` there, after the words of `prefix`.
@@ -215,6 +247,19 @@ mod tests {
     fn the_host_follows_the_end_of_the_options() {
         let words = arguments(&"ssh://admin@[fd00::1]:2222/run/r.sock".parse().unwrap(), &[], &[]).join(" ");
         assert!(words.ends_with(" -l admin -p 2222 -- fd00::1 rconctl -H /run/r.sock system dial-stdio"), "{words}");
+    }
+
+    #[test]
+    fn only_a_reconnection_that_was_not_refused_is_tried_again_and_it_asks_nothing() {
+        for (was_connected, cause, expected) in
+            [(true, "Connection refused", Some(false)), (false, "Connection refused", None), (true, "Permission denied", None)]
+        {
+            let mut logins = Logins { has_succeeded: was_connected, failure: None };
+            assert_eq!(logins.may_ask(Instant::now()), Ok(true));
+            let before = Instant::now();
+            logins.note(Some(&Failure::new(FailureKind::Unavailable, cause).during("no login")));
+            assert_eq!([before, Instant::now() + RECONNECT_PAUSE].map(|now| logins.may_ask(now).ok()), [None, expected], "{cause}");
+        }
     }
 
     #[tokio::test]

@@ -14,6 +14,7 @@ mod tests;
 use rcon_proto::{reachability::summarize, v1};
 use serde::Serialize;
 
+pub use self::services::{CRASH_LOOP, SETTLING_MS};
 use super::{
     cluster::{Cluster, Node, Status},
     reports::Reports,

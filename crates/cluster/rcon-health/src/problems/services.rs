@@ -16,9 +16,9 @@ use crate::{
 };
 
 /// How long a task may take to start, and how long one must run to end a crash loop.
-const SETTLING_MS: u64 = 60_000;
+pub const SETTLING_MS: u64 = 60_000;
 /// Crashes in a row that are a loop.
-const CRASH_LOOP: u32 = 2;
+pub const CRASH_LOOP: u32 = 2;
 /// So many failures of a slot within an hour are a problem, even if each task ran for a while.
 const REPEATED_FAILURES: usize = 3;
 const HOUR_MS: u64 = 3_600_000;

@@ -73,7 +73,11 @@ pub(super) fn without_answer(
     if current.is_some() && ImageParts::of(name).digest.is_some() {
         return Ok(current.cloned());
     }
-    let remedy = "`--no-resolve-image` skips the lookup, as does `--resolve-image never` in a deploy";
+    let remedy = if current.is_some() {
+        "to keep the image that the service runs now, and get no newer one, deploy with `--resolve-image never`"
+    } else {
+        "`--no-resolve-image` skips the lookup, as does `--resolve-image never` in a deploy"
+    };
     let hint = failure.hint.as_ref().map_or_else(|| remedy.to_owned(), |hint| format!("{hint}; {remedy}"));
     // Another kind would tell clients that the cluster is unavailable, or that the service does not exist.
     let refusal = Failure { kind: FailureKind::FailedPrecondition, ..failure.clone() };
@@ -191,6 +195,7 @@ mod tests {
         assert_eq!(outcome("web:1", BuildPolicy::IfMissing), Ok(None));
         assert_eq!(outcome("web:1@sha256:a", BuildPolicy::Never), Ok(Some(current.clone())));
         assert_eq!(outcome("web:1", BuildPolicy::Never).unwrap_err().causes, ["no answer"]);
+        assert!(outcome("web:1", BuildPolicy::Never).unwrap_err().hint.unwrap().contains("get no newer one"));
     }
 
     #[test]

@@ -101,13 +101,23 @@ fn target<'a>(state: &'a State, name: &str, to: u64) -> Result<(&'a v1::Stack, &
         let (position, release) = stack.releases.iter().enumerate().find(|(_, release)| release.number == to)?;
         (position == 0 || !release.services.is_empty()).then_some(release)
     };
-    stack.zip(stack.and_then(|stack| if to == 0 { last_served(stack) } else { numbered(stack) })).ok_or_else(|| {
+    stack.zip(stack.and_then(|stack| if to == 0 { default_target(stack) } else { numbered(stack) })).ok_or_else(|| {
         let message = match to {
             0 => format!("stack `{name}` has no previous release that has served"),
             _ => format!("stack `{name}` has no release {to} with saved services"),
         };
         Failure::new(FailureKind::FailedPrecondition, message).hint(format!("`rconctl stack history {name}` lists the releases for --to"))
     })
+}
+
+/// A rollback that overlaps another, as in a retried CI job, must not return to the release that the first is leaving.
+fn default_target(stack: &v1::Stack) -> Option<&v1::Release> {
+    let current = stack.releases.first()?;
+    let is_progressing = current.verdict.as_ref().is_none_or(|verdict| verdict.state() == v1::VerdictState::Progressing);
+    if current.kind() != ReleaseKind::Rollback || !is_progressing || current.has_served {
+        return last_served(stack);
+    }
+    stack.releases.iter().find(|release| release.number == current.restored && !release.services.is_empty()).or(Some(current))
 }
 
 fn begin(stack: &v1::Stack, target: &v1::Release, kind: ReleaseKind, source: Option<v1::ReleaseSource>, now_ms: u64) -> Plan {

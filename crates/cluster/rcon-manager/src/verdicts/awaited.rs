@@ -7,6 +7,7 @@ use rcon_types::{Failure, FailureKind, ServiceId};
 use super::{
     observed::{name, verdict_state},
     release,
+    stalls::DEPLOY_AGAIN,
 };
 
 /// The most services that one call awaits.
@@ -122,6 +123,7 @@ fn of_release(state: &State, name: &str, number: u64) -> Option<v1::Verdict> {
     let note = match find(number + 1) {
         Some(rollback) if rollback.kind() == ReleaseKind::AutomaticRollback => {
             let (own, restored) = (rollback.verdict.as_ref()?, rollback.restored);
+            verdict.hint = hint_after_rollback(state, &verdict.hint);
             Some(match own.state() {
                 VerdictState::Progressing => return None,
                 VerdictState::Serving => format!("the stack was rolled back to release {restored}, and is serving"),
@@ -136,6 +138,16 @@ fn of_release(state: &State, name: &str, number: u64) -> Option<v1::Verdict> {
     };
     verdict.notes.extend(note);
     Some(verdict)
+}
+
+/// Drops the parts of a service's hint that would change it, or read one that the rollback has removed.
+pub(super) fn hint_after_rollback(state: &State, hint: &str) -> String {
+    let still_helps = |command: &str| {
+        let service = command.rsplit(' ').next().and_then(|name| state.service_named(name));
+        (command.starts_with("logs ") || command.starts_with("ps ")) && service.is_some_and(|service| !service.is_retiring)
+    };
+    let fits = |part: &&str| part.split('`').filter_map(|quoted| quoted.strip_prefix("rconctl service ")).all(still_helps);
+    hint.split("; ").filter(|part| *part != DEPLOY_AGAIN).filter(fits).chain([DEPLOY_AGAIN]).collect::<Vec<_>>().join("; ")
 }
 
 fn superseded(reason: String, hint: String) -> v1::Verdict {

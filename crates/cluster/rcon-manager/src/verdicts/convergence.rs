@@ -14,7 +14,7 @@ use rcon_types::Failure;
 use super::{
     clock::{Clock, Condition},
     judge::{Judgement, failure},
-    stalls::{awaits_dependencies, crashes},
+    stalls::{awaits_dependencies, crashes, probation_ms},
 };
 
 /// How long a completed update may show no progress before it has failed.
@@ -60,7 +60,7 @@ pub(super) fn judge(view: &v1::ServiceView, tasks: &[v1::TaskView], clock: &mut 
     let is_proven = |task: &v1::Task| service.has_served && task.running_ms < service.updated_ms && crashes(task) <= 1;
     let monitored = on_live_nodes().filter(|task| task.is_serving() && !is_proven(task));
     let due_ms = monitored
-        .map(|task| task.running_ms.saturating_add(monitor_ms))
+        .map(|task| task.running_ms.saturating_add(probation_ms(task, tasks, monitor_ms)))
         .fold(clock.leader_ms + monitor_ms.min(ELECTION_REPORTS_MS), u64::max);
     if clock.reached(due_ms) { Judgement::Serving } else { Judgement::Verifying(Some(due_ms - clock.now_ms)) }
 }

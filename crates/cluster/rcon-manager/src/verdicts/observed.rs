@@ -7,6 +7,7 @@ use rcon_proto::v1::{self, VerdictState};
 use rcon_state::{Slot, State};
 use rcon_types::{ServiceId, TaskId};
 
+use super::stalls::crashes;
 use crate::services::tasks::view;
 
 /// The most slots of a service that are examined.
@@ -21,8 +22,8 @@ pub(super) fn verdict_state(verdict: Option<&v1::Verdict>) -> VerdictState {
     verdict.map_or(VerdictState::Progressing, v1::Verdict::state)
 }
 
-/// The newest task of each slot, or all tasks of a slot that has trouble, in the order of `ListTasks`. Of a large service, the slots
-/// with trouble and those that have started last.
+/// The newest task of each slot with the crashed ones before it, or all tasks of a slot that has trouble, in the order of `ListTasks`.
+/// Of a large service, the slots with trouble and those that have started last.
 pub(super) fn tasks(state: &State, id: ServiceId) -> Vec<(TaskId, v1::TaskView)> {
     let Some(service) = state.service(id) else { return Vec::new() };
     let is_settled = |slot: Slot, task: &v1::Task| {
@@ -46,7 +47,8 @@ pub(super) fn tasks(state: &State, id: ServiceId) -> Vec<(TaskId, v1::TaskView)>
     let mut views = Vec::new();
     for (slot, newest_id, newest) in slots {
         let all = state.tasks_of_slot(id, slot).rev();
-        let shown = all.filter(|(task_id, task)| *task_id == newest_id || task.is_active() || !is_well(newest));
+        let has_crashed = |task: &v1::Task| (1..=u64::from(crashes(newest))).contains(&newest.sequence.saturating_sub(task.sequence));
+        let shown = all.filter(|(task_id, task)| *task_id == newest_id || task.is_active() || !is_well(newest) || has_crashed(task));
         views.extend(shown.map(|(task_id, task)| (task_id, view(state, task_id, task))));
     }
     views

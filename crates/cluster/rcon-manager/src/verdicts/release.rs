@@ -38,6 +38,13 @@ pub(super) fn members<'a>(state: &'a State, stack: &v1::Stack) -> Vec<(ServiceId
     state.services_of_stack(&stack.name).into_iter().filter(|(name, _)| !orphans.contains(name)).map(|(_, member)| member).collect()
 }
 
+/// The services that the current release has changed. It also answers for the releases that it has superseded.
+pub(super) fn changed(stack: &v1::Stack) -> BTreeSet<&str> {
+    let is_unjudged = |earlier: &&v1::Release| !earlier.has_served && verdict_state(earlier.verdict.as_ref()) == VerdictState::Superseded;
+    let releases = stack.releases.iter().take(1).chain(stack.releases.iter().skip(1).take_while(is_unjudged));
+    releases.flat_map(|own| own.created.iter().chain(&own.updated)).map(String::as_str).collect()
+}
+
 /// The verdict of a change that the planner has rolled back, once that is over: it has failed, although the service serves.
 pub(super) fn of_rolled_back(service: &v1::Service, stored: VerdictState) -> Option<v1::Verdict> {
     match stored {
@@ -51,10 +58,7 @@ pub(super) fn of_rolled_back(service: &v1::Service, stored: VerdictState) -> Opt
 pub(super) fn judge(state: &State, stack: &v1::Stack, serving: &BTreeSet<ServiceId>) -> Option<Decision> {
     let release = stack.releases.first()?;
     let stored = Some(verdict_state(release.verdict.as_ref())).filter(|stored| *stored != VerdictState::Serving)?;
-    // It answers for the changes of the releases that it has superseded.
-    let is_unjudged = |earlier: &&v1::Release| !earlier.has_served && verdict_state(earlier.verdict.as_ref()) == VerdictState::Superseded;
-    let releases = std::iter::once(release).chain(stack.releases.iter().skip(1).take_while(is_unjudged));
-    let changed: BTreeSet<&str> = releases.flat_map(|own| own.created.iter().chain(&own.updated)).map(String::as_str).collect();
+    let changed = changed(stack);
     let (mut failures, mut is_progressing) = (Vec::new(), false);
     for (id, service) in members(state, stack) {
         let own = if serving.contains(&id) { VerdictState::Serving } else { verdict_state(service.verdict.as_ref()) };

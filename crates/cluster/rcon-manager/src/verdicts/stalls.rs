@@ -1,12 +1,13 @@
 //! What ends the wait for tasks that do not converge: a failed dependency, a crash loop, or a deadline. Pure.
 
 use rcon_compat::service::progress::slots;
+use rcon_health::problems::{CRASH_LOOP, SETTLING_MS};
 use rcon_proto::{
-    services::DEFAULT_UPDATE_DEADLINE_MS,
+    services::{DEFAULT_MONITOR_MS, DEFAULT_UPDATE_DEADLINE_MS},
     v1::{self, PendingReason, TaskState, UpdateState, VerdictState},
 };
 use rcon_state::State;
-use rcon_types::Failure;
+use rcon_types::{Failure, cluster::HOST_DOWN};
 
 use super::{
     clock::{Clock, Condition},
@@ -19,6 +20,7 @@ use super::{
 const PATIENCE_MS: u64 = 60_000;
 /// Crashes in a row that are a loop.
 const CRASHES: u32 = 3;
+pub(super) const DEPLOY_AGAIN: &str = "fix the cause and deploy again";
 /// Default of `ServiceSpec.job_deadline_ms`.
 const DEFAULT_JOB_DEADLINE_MS: u64 = 3_600_000;
 
@@ -66,8 +68,29 @@ pub(super) fn crash_loop(spec: &v1::ServiceSpec, tasks: &[v1::TaskView], clock: 
         return None;
     }
     let name = &spec.name;
-    let hint = format!("it is still being restarted; see `rconctl service logs {name}`, fix the cause and deploy again");
+    let hint = format!("see `rconctl service logs {name}`; {DEPLOY_AGAIN}");
     Some(Failure { causes: first_problem(tasks).into_iter().collect(), ..failure(format!("service `{name}` keeps failing"), hint) })
+}
+
+/// How long one of `tasks` must run. After a crash loop, or a crash that the monitor time has missed, it must clearly outlast the
+/// crashed runs, but at most until the list of problems ends the loop. Crashes at the start thus add little.
+pub(super) fn probation_ms(task: &v1::Task, tasks: &[v1::TaskView], monitor_ms: u64) -> u64 {
+    if crashes(task) == 0 {
+        return monitor_ms;
+    }
+    let in_slot =
+        || tasks.iter().flat_map(|view| &view.task).filter(|own| own.slot == task.slot && (task.slot != 0 || own.node_id == task.node_id));
+    let earlier = || in_slot().filter(|own| own.sequence < task.sequence);
+    let runs = std::iter::once(task).chain(earlier()).zip(earlier()).take(crashes(task) as usize).map(|(next, ended)| {
+        let run_ms = next.created_ms.saturating_sub(ended.running_ms);
+        let is_own_fault = ended.status.as_ref().is_some_and(|status| status.error != HOST_DOWN);
+        if ended.running_ms != 0 && run_ms < SETTLING_MS && is_own_fault { run_ms } else { 0 }
+    });
+    let longest_ms = runs.max();
+    if crashes(task) < CRASH_LOOP && longest_ms.is_none_or(|run_ms| run_ms < monitor_ms.max(DEFAULT_MONITOR_MS)) {
+        return monitor_ms;
+    }
+    longest_ms.map_or(SETTLING_MS, |run_ms| monitor_ms.saturating_add(2 * run_ms).min(SETTLING_MS)).max(monitor_ms)
 }
 
 /// The failure of a service that has not converged within its deadline. During an update that is the planner's decision.

@@ -15,7 +15,7 @@ use super::{
     clock::Clock,
     judge::{Judgement, Surroundings, has_relapsed, judge},
     last_lines,
-    observed::verdict_state,
+    observed::{self, verdict_state},
     release::{self, Decision},
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Table {
     services: BTreeMap<ServiceId, Open>,
     /// The stacks whose verdict may have changed, each with the time to judge it.
     stacks: BTreeMap<String, u64>,
-    /// The services that were judged a second time for a version of their stack. A third time could make the wait endless.
+    /// The unchanged services that were judged a second time for a version of their stack. They do not hold it up again.
     reopened: BTreeSet<(String, u64, ServiceId)>,
 }
 
@@ -143,11 +143,11 @@ impl Table {
                 None => {}
                 Some(Decision::Serving) => {
                     // Their verdicts may be older than the changes of the other services.
-                    let mut relapsed = release::members(state, stack);
+                    let (mut relapsed, changed) = (release::members(state, stack), release::changed(stack));
                     relapsed.retain(|(id, service)| {
                         !serving.contains(id)
                             && has_relapsed(state, *id, service, now_ms)
-                            && reopened.insert((name.clone(), stack.version, *id))
+                            && (changed.contains(observed::name(service)) || reopened.insert((name.clone(), stack.version, *id)))
                     });
                     decisions.serving.extend(relapsed.iter().map(|(_, service)| reopen(service, now_ms)));
                     if relapsed.is_empty() {

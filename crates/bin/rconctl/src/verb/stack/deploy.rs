@@ -20,7 +20,7 @@ use super::{
     source, stack_name,
 };
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
     output::{line, print},
     report::{Outcome, Report},
     verb::service::image::{ImageFlags, lookup_login},
@@ -89,14 +89,14 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut builds = Builds::default();
     if stack.services.iter().any(|service| service.build.is_some()) {
         // Builds take minutes. The ticket orders this deploy by its start, and a dry run finds refusals before them.
-        let begin = async { answer(agent.stacks().begin(v1::BeginDeployRequest { stack: args.stack.clone() })).await };
+        let begin = release::begin(agent, &args.stack);
         let trial = sender.send(&request, v1::ReleaseOptions { dry_run: true, ..options.clone() });
         let (begun, mut planned) = tokio::join!(Box::pin(begin), Box::pin(trial));
         if planned.error.is_some() {
             sender.show_problems(&mut planned)?;
             planned.check()?;
         }
-        options.ticket = begun?.ticket;
+        options.ticket = begun?;
         builds = Builds::prepare(&project, &stack, &planned.objects)?;
         Box::pin(builds.run(agent, &args.builds, args.release.quiet)).await?;
         for service in &mut request.services {

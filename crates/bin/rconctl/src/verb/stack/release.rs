@@ -15,7 +15,7 @@ use rcon_types::{Failure, FailureKind, id::ServiceKind};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    connect::Agent,
+    connect::{Agent, answer},
     output::{line, warnings},
     report::{Outcome, Report},
     verb::service::{Unprotect, wait::until_released},
@@ -74,6 +74,23 @@ pub struct Answer {
     pub is_refused: bool,
 }
 
+/// Takes the ticket of a deploy that has images to build first.
+pub async fn begin(agent: &Agent, stack: &str) -> Result<u64, Report> {
+    let started = Instant::now();
+    loop {
+        match answer(agent.stacks().begin(v1::BeginDeployRequest { stack: stack.to_owned() })).await {
+            Err(report) if may_repeat(0, true, report.kind()) && started.elapsed() <= MAX_OUTAGE => sleep(RETRY_INTERVAL).await,
+            begun => return begun.map(|begun| begun.ticket),
+        }
+    }
+}
+
+/// Whether an interrupted call can be repeated. A manager that has not got a ticket in time has changed nothing. Without its answer,
+/// the ticket may have been lost on the way.
+fn may_repeat(ticket: u64, is_from_manager: bool, kind: FailureKind) -> bool {
+    ticket != 0 || (is_from_manager && kind == FailureKind::DeadlineExceeded)
+}
+
 /// Makes a call. After a lost connection or leader it repeats it with its ticket, with which a release is committed at most once.
 pub async fn call<F>(mut options: v1::ReleaseOptions, send: impl Fn(v1::ReleaseOptions) -> F) -> Answer
 where
@@ -105,7 +122,7 @@ where
             return Answer { error: Some(report), ..answer };
         }
         is_in_doubt |= was_sent && !is_from_manager;
-        if options.ticket == 0 || outage.get_or_insert_with(Instant::now).elapsed() > MAX_OUTAGE {
+        if !may_repeat(options.ticket, is_from_manager, report.kind()) || outage.get_or_insert_with(Instant::now).elapsed() > MAX_OUTAGE {
             let error = if is_in_doubt { unknown_outcome(&options.stack, &report) } else { report };
             return Answer { error: Some(error), ..Answer::default() };
         }
@@ -177,5 +194,17 @@ pub fn step(object: &v1::PlannedObject) -> String {
         ObjectAction::Remove => format!("Removing {kind} {name}"),
         ObjectAction::Encrypt => format!("Encrypting network {name}"),
         ObjectAction::KeepPlain => format!("Keeping network {name} plain"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_without_a_ticket_is_repeated_only_if_the_manager_was_too_slow_to_take_one() {
+        use FailureKind::{DeadlineExceeded, Unavailable};
+        assert!(may_repeat(0, true, DeadlineExceeded) && may_repeat(7, true, DeadlineExceeded) && may_repeat(7, false, Unavailable));
+        assert!(!may_repeat(0, false, DeadlineExceeded) && !may_repeat(0, true, Unavailable));
     }
 }

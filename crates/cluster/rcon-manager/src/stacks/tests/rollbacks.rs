@@ -32,6 +32,13 @@ fn a_rollback_returns_to_the_last_release_that_served_or_to_the_one_named() {
 }
 
 #[test]
+fn a_rollback_that_overlaps_another_has_the_same_target() {
+    let mut fixture = served(request([spec("web", "1")]));
+    serve(&mut fixture, request([spec("web", "2")]));
+    assert_eq!([roll_back(&mut fixture, 0), roll_back(&mut fixture, 0)], ["web=1"; 2]);
+}
+
+#[test]
 fn a_first_deploy_has_no_rollback() {
     let mut fixture = served(request([spec("a", "1")]));
     let kind =

@@ -75,6 +75,23 @@ fn a_change_does_not_wait_for_the_young_tasks_that_it_keeps_if_the_service_has_s
 }
 
 #[test]
+fn a_task_must_outlast_the_crashed_runs_before_it_unless_one_has_crashed_at_its_start() {
+    let cases: [(&[u64], u64); 7] = [(&[1], 5), (&[1, 1, 1], 7), (&[7], 19), (&[3, 3], 11), (&[1, 7], 19), (&[40, 40], 60), (&[90], 5)];
+    for (runs, seconds) in cases {
+        let mut tasks = running_since(1_000).to_vec();
+        for (run, sequence) in runs.iter().zip((0..9).rev()) {
+            let next = tasks.last_mut().unwrap().task.as_mut().unwrap();
+            (next.sequence, next.created_ms) = (sequence + 1, next.running_ms);
+            let [mut ended] = running_since(next.created_ms / 1_000 - run);
+            ended.task.as_mut().unwrap().status.as_mut().unwrap().set_state(v1::TaskState::Failed);
+            tasks.push(ended);
+        }
+        tasks[0].task.as_mut().unwrap().origin.as_mut().unwrap().crashes = u32::try_from(runs.len()).unwrap();
+        assert_eq!(verdicts(&view(true, None, |_| {}), &tasks, [1_000]), [verifying(seconds)], "{runs:?}");
+    }
+}
+
+#[test]
 fn an_update_ends_when_the_planner_says_so() {
     let verdict = |converged, state| first_verdict(&view(converged, Some(state), |_| {}));
     assert_eq!(verdict(true, UpdateState::Updating), Judgement::Verifying(None));

@@ -3,6 +3,7 @@
 use rcon_proto::Message;
 
 use super::*;
+use crate::verdicts::awaited::hint_after_rollback;
 
 const ERRORS: Option<v1::RouteFaultKind> = Some(v1::RouteFaultKind::ServerErrors);
 
@@ -71,12 +72,15 @@ fn server_errors_from_before_a_deploy_do_not_fail_it() {
 }
 
 #[test]
-fn a_release_waits_once_for_a_service_that_has_ceased_to_serve() {
+fn a_release_waits_for_a_service_that_has_ceased_to_serve_but_only_once_for_an_unchanged_one() {
     let faults: [fn(&mut Site); 2] = [|site| site.fixture.report_task(site.task, TaskState::Failed), |site| site.proxies_see(ERRORS)];
-    for fault in faults {
+    for (fault, is_changed) in faults.into_iter().flat_map(|fault| [(fault, false), (fault, true)]) {
         let mut site = Site::new(member("web", &["a.org:80"]));
         site.proxies_see(None);
         site.judge();
+        if !is_changed {
+            site.commit(&v1::ReleaseChange { release: Some(v1::Release::default()), ..Default::default() });
+        }
         site.deploy_unchanged();
         site.store(VerdictState::Serving);
         fault(&mut site);
@@ -88,7 +92,19 @@ fn a_release_waits_once_for_a_service_that_has_ceased_to_serve() {
 
         table.refresh_all(&site.fixture.state, now_ms);
         let second = table.judge(&site.fixture.state, now_ms, &|_| u64::MAX).serving;
-        assert!(matches!(&second[..], [Op::SetReleaseVerdict(_)]), "{second:?}");
+        assert!(if is_changed { second == first } else { matches!(&second[..], [Op::SetReleaseVerdict(_)]) }, "{second:?}");
+    }
+}
+
+#[test]
+fn the_hint_of_a_release_that_was_rolled_back_names_only_commands_that_still_help() {
+    let site = Site::new(member("web", &[]));
+    for (hint, kept) in [
+        ("fix the cause and update again, or run `rconctl service rollback web`", ""),
+        ("see `rconctl service logs removed`; fix the cause and deploy again", ""),
+        ("see `rconctl service logs web`; `rconctl service update --force web` tries again", "see `rconctl service logs web`; "),
+    ] {
+        assert_eq!(hint_after_rollback(&site.fixture.state, hint), format!("{kept}fix the cause and deploy again"));
     }
 }
 
