@@ -151,7 +151,10 @@ fn a_deploy_that_is_refused_anywhere_changes_nothing() {
         (other("deploy: {placement: {constraints: [colour==red]}}"), "compose.yaml:17: services.zzz.deploy.placement.constraints: "),
         (other("ports: ['8080:81']"), "compose.yaml:17: services.zzz.ports: "),
         (other("cap_add: [FLY]"), "compose.yaml:17: services.zzz.cap_add: "),
-        (FILE.to_owned() + "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/31}]}}}", "network `shop_default`"),
+        (
+            FILE.to_owned() + "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/31}]}}}",
+            "compose.yaml:20: networks.default: 10.9.0.0/31",
+        ),
         (other("networks: [edge]") + "networks: {edge: {external: true}}", "no overlay network `edge`"),
         (FILE.replace("{file: key}", "{file: key, name: 'no name'}"), "compose.yaml:18: secrets.key: "),
         (FILE.replace("$IMAGE", "Not/An:Image:x"), "compose.yaml:3: x-task.image: "),

@@ -2,22 +2,19 @@
 //!
 //! Held tasks stay pending. Once one task of a specification has a node, nothing of it is held again: not a restart, not a further replica.
 
-use std::collections::BTreeSet;
-
-use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskState, VerdictState};
+use rcon_proto::v1::{self, DependencyCondition, TaskState};
 use rcon_state::State;
-use rcon_types::{ContainerName, Failure, FailureKind, ServiceId, TemplateId};
+use rcon_types::{ContainerName, Failure, FailureKind, TemplateId};
 
 use crate::{
     counts::count_tasks,
+    first_start::{awaited, current_tasks},
     orchestrator::{is_on_down_node, is_withdrawn_by_node},
     spec::is_current,
 };
 
 /// The most dependencies of a service.
 const MAX_DEPENDENCIES: usize = 128;
-/// The most direct and indirect dependencies that are searched for jobs.
-const SEARCHED_DEPENDENCIES: usize = 2 * MAX_DEPENDENCIES;
 
 /// Why the pending tasks of a template must wait, if they must.
 pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<String> {
@@ -35,45 +32,6 @@ pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<S
 /// The same for the template of a service's new tasks.
 pub(crate) fn service_waiting_reason(state: &State, service: &v1::Service) -> Option<String> {
     waiting_reason(state, state.template(TemplateId::from_slice(&service.template_id).ok()?)?)
-}
-
-/// The dependencies of a template, met or not, as long as its first start is still to come.
-pub(crate) fn awaited<'a>(state: &'a State, template: &v1::Template) -> Option<&'a [v1::ServiceDependency]> {
-    let id = ServiceId::from_slice(&template.service_id).ok()?;
-    let service = state.service(id).filter(|service| service.template_id == template.id)?;
-    let dependencies = &service.spec.as_ref()?.depends_on;
-    if dependencies.is_empty() || !matches!(service.change(), ServiceChange::Create | ServiceChange::Update) {
-        return None;
-    }
-    let follows_a_run =
-        |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| !matches!(origin.cause(), TaskCause::New | TaskCause::Update));
-    let has_begun = current_tasks(state, id, service).any(|task| task.assigned_ms != 0 || follows_a_run(task));
-    (!has_begun).then_some(dependencies)
-}
-
-/// When the last unscheduled job that a service depends on, directly or not, has completed; 0 if none has. `None` while one has
-/// neither ended nor failed.
-pub(crate) fn jobs_ended_ms(state: &State, spec: &v1::ServiceSpec) -> Option<u64> {
-    let (mut specs, mut seen, mut ended_ms) = (vec![spec], BTreeSet::new(), 0);
-    while let Some(dependent) = specs.pop().filter(|_| seen.len() < SEARCHED_DEPENDENCIES) {
-        for id in dependent.depends_on.iter().filter_map(|dependency| state.service_by_name(&dependency.service)) {
-            let Some(service @ v1::Service { spec: Some(own), .. }) = state.service(id).filter(|_| seen.insert(id)) else { continue };
-            specs.push(own);
-            if !own.runs_once() {
-                continue;
-            }
-            if service.verdict.as_ref().is_none_or(|verdict| verdict.state() == VerdictState::Progressing) {
-                let counts = count_tasks(state, service, None);
-                if !counts.converged && counts.exhausted_slots == 0 {
-                    return None;
-                }
-            }
-            let statuses = state.tasks_of_service(id).filter_map(|(_, task)| task.status.as_ref());
-            ended_ms =
-                statuses.filter(|status| status.state() == TaskState::Complete).map(|status| status.time_ms).fold(ended_ms, u64::max);
-        }
-    }
-    Some(ended_ms)
 }
 
 /// Checks the dependencies of a specification.
@@ -132,8 +90,4 @@ fn has_started(spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
         || task.awaits_port()
         || matches!(task.state(), TaskState::Complete | TaskState::Failed)
         || (is_probed && task.assigned_ms != 0)
-}
-
-fn current_tasks<'a>(state: &'a State, id: ServiceId, service: &'a v1::Service) -> impl Iterator<Item = &'a v1::Task> {
-    state.tasks_of_service(id).map(|(_, task)| task).filter(move |task| is_current(state, service, task))
 }

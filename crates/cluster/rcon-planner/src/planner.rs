@@ -207,7 +207,7 @@ impl Cache {
             let Some((context, orchestrator)) = context.zip(self.services.get_mut(&id)) else { continue };
             self.service_timers.set(id, orchestrator.plan(&context, &mut batch));
             // Whether a move is possible depends on the tasks of all services, and so does whether an update is held.
-            if context.is_rebalancing() || dependencies::awaited(state, context.template).is_some() {
+            if context.is_rebalancing() || crate::first_start::awaited(state, context.template).is_some() {
                 self.dirty.insert(id);
             }
         }

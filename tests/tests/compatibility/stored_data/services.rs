@@ -79,12 +79,18 @@ fn assert_updates_and_schedules_continue(cluster: &Cluster) {
 
 fn assert_stack_is_unchanged(cluster: &Cluster, data: &Path) {
     let versions = || cluster.rconctl("h1").line("service inspect --format {{.Version.Index}} shop_store shop_app").unwrap();
-    let before = versions();
+    let tasks = || cluster.rconctl("h1").line("stack ps --quiet shop").unwrap();
+    let before = tasks();
     eventually_prints(cluster, "h1", "rconctl stack history --format {{.ID}} shop", "1");
     let file = quoted(&data.join("stack.yaml"));
     // The stack's network is plain until this deploy.
     cluster.watch_overlays("h1");
-    run(cluster, "h1", &format!("TOKEN=token rconctl stack deploy --compose-file {file} --resolve-image never --detach shop")).unwrap();
+    let deploy = format!("TOKEN=token rconctl stack deploy --compose-file {file} --resolve-image never shop");
+    // The first deploy leaves the update order to the managers.
+    run(cluster, "h1", &deploy).unwrap();
+    assert_eq!(tasks(), before, "deploying the same file replaced a task");
+    let before = versions();
+    run(cluster, "h1", &deploy).unwrap();
     assert_eq!(versions(), before, "deploying the same file updated a service");
     assert_eq!(cluster.rconctl("h1").line("network inspect --format {{.Encrypted}} shop_default").unwrap(), "true");
 

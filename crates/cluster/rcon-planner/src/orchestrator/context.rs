@@ -10,7 +10,7 @@ use rcon_state::{Slot, State};
 use rcon_types::{ServiceId, TemplateId};
 
 use crate::{
-    constraint, dependencies,
+    constraint, first_start,
     scheduler::takes_tasks,
     spec::{self, Rollout},
     volumes,
@@ -122,8 +122,8 @@ impl<'a> Context<'a> {
     pub fn jobs_ended_ms(&self) -> Option<u64> {
         *self.jobs_ended_ms.get_or_init(|| {
             let is_update = !self.spec.mode().is_job() && self.service.change() == v1::ServiceChange::Update;
-            let may_wait = is_update && dependencies::awaited(self.state, self.template).is_some();
-            if may_wait { dependencies::jobs_ended_ms(self.state, self.spec) } else { Some(0) }
+            let may_wait = is_update && first_start::awaited(self.state, self.template).is_some();
+            if may_wait { first_start::jobs_ended_ms(self.state, self.spec) } else { Some(0) }
         })
     }
 

@@ -60,18 +60,9 @@ impl Default for Records {
 impl Records {
     /// Gives each route that would otherwise serve the problem of its missing record.
     pub(crate) async fn check(&self, views: &mut [v1::RouteView]) {
-        let due = self.due(&views.iter().filter_map(checked_host).collect(), Instant::now());
-        if !due.is_empty()
-            && let Ok(permit) = Arc::clone(&self.round).try_acquire_owned()
-        {
-            let records = self.clone();
-            let round = tokio::spawn(async move {
-                records.look_up(&due).await;
-                drop(permit);
-            });
-            // A later listing gets the results of a slow resolver.
-            drop(timeout(WAIT, round).await);
-        }
+        let hosts: BTreeSet<&str> = views.iter().filter_map(checked_host).collect();
+        // A later listing gets the results of a slow resolver.
+        drop(timeout(WAIT, self.renew(&hosts)).await);
         for view in views {
             let is_missing = |host: &&str| self.known.locked().get(*host).is_some_and(|(is_missing, _)| *is_missing);
             let Some(host) = checked_host(view).filter(is_missing).map(str::to_owned) else { continue };
@@ -81,6 +72,21 @@ impl Records {
                 "add an A or AAAA record with the addresses of the ingress nodes; \
                  if only the clients' DNS has it, add {host} to /etc/hosts of the managers"
             );
+        }
+    }
+
+    /// Looks up what is due. Another caller's round is waited for only if a name has no result at all.
+    async fn renew(&self, hosts: &BTreeSet<&str>) {
+        let are_known = hosts.iter().all(|host| self.known.locked().contains_key(*host));
+        let round = Arc::clone(&self.round);
+        let permit = if are_known { round.try_acquire_owned().ok() } else { round.acquire_owned().await.ok() };
+        let (due, records) = (self.due(hosts, Instant::now()), self.clone());
+        if let Some(permit) = permit.filter(|_| !due.is_empty()) {
+            let round = tokio::spawn(async move {
+                records.look_up(&due).await;
+                drop(permit);
+            });
+            drop(round.await);
         }
     }
 
