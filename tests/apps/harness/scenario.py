@@ -80,7 +80,10 @@ class Scenario:
         self.release = "release 1"
 
     def drain(self) -> None:
-        for service in [self.application.service, *self.application.also_drained]:
+        self.drain_node(self.node_of(self.application.service))
+        for service in self.application.also_drained:
+            # It may just have been moved, and process 1 ignores the stop signal until it has installed its handler.
+            self.application.check(self.release)
             self.drain_node(self.node_of(service))
 
     def drain_node(self, node: str) -> None:
