@@ -24,7 +24,8 @@ fn failure(cluster: &Cluster, line: &str) -> String {
 #[test]
 fn a_task_without_a_node_a_job_that_hangs_and_a_route_to_a_closed_port_fail_the_wait() {
     let Some(cluster) = cluster(1) else { return };
-    let route = "--update-monitor 100ms --update-deadline 4s --route host=a.test,port=81,tls=none";
+    // The task gets half of the deadline to listen, and its container has to start in the other half.
+    let route = "--update-monitor 100ms --update-deadline 40s --route host=a.test,port=81,tls=none";
     let cases = [
         ("nowhere", "--update-deadline 2s --constraint node.hostname==none", "sleep 1000", "within the deadline of 2 s"),
         ("hangs", "--update-deadline 2s --mode replicated-job", "sleep 1000", "job `hangs` has not ended within its deadline of 2 s"),
