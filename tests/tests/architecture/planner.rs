@@ -10,10 +10,10 @@ const LAYERS: &[&[&str]] = &[
     &["orchestrator"],
     // Volumes restrict placement, and the commands for volumes use the scheduler's filters. The same holds for outdated nodes.
     &["batch", "outdated", "scheduler", "volumes"],
-    &["ingress", "policy", "status"],
+    &["first_start", "ingress", "policy", "status"],
     &["spec"],
     &["constraint"],
-    &["cron", "pending_detail", "platform", "route_exposure", "timers"],
+    &["cron", "pending_detail", "platform", "protection", "timers"],
 ];
 
 #[test]

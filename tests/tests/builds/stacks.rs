@@ -6,7 +6,7 @@ use rcon_tests::{Cluster, Laptop};
 
 /// A deploy with two builds, on a starved machine.
 const DEADLINE: Duration = Duration::from_secs(200);
-const DEPLOY: &str = "RCON_HOST=ssh://gateway TOKEN=hunter2 rconctl stack deploy --build-node h2 --detach=false -c compose.yaml shop";
+const DEPLOY: &str = "RCON_HOST=ssh://gateway TOKEN=hunter2 rconctl stack deploy --build-node h2 -c compose.yaml shop";
 
 /// `web` starts from the image of `base`, which is built before it, and `worker` runs the image of `web`.
 const COMPOSE: &str = r#"
@@ -76,23 +76,20 @@ fn a_deploy_builds_before_it_writes_pins_the_results_and_changes_only_what_was_r
     assert_eq!(h1.line("service exec shop_web.1 cat /page").unwrap(), "two");
     assert_eq!([h1.tasks("shop_web").unwrap().len(), h1.tasks("shop_worker").unwrap().len()], [2, 2]);
 
-    // The manager's image of the same tag hides one that is built elsewhere.
+    // Each node gets another image under one tag.
     h1.line(&format!("tag {} shop_base", h1.line("service inspect -f {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_web").unwrap()))
         .unwrap();
     write("web/Dockerfile", "FROM scratch\nCOPY page /page\n");
-    let built = laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q --node h2 -t shop_base web 2>&1", DEADLINE).unwrap();
-    assert!(built.contains("is another image on this manager") && built.contains("@sha256:"), "{built}");
+    laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q --node h2 -t shop_base web 2>&1", DEADLINE).unwrap();
 
-    // A build on that node says that its base is not the manager's, and names the one that is.
+    // A build on that node starts from the manager's image of a tag.
     let build_from = |base: &str| {
         write("web/Dockerfile", &format!("FROM {base}\nCOPY page /copy\n"));
         laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q --node h2 -t child web 2>&1", DEADLINE).unwrap()
     };
     write("web/Dockerfile", "FROM shop_base\nCOPY page /rebuilt\n");
     laptop.run_within("RCON_HOST=ssh://gateway rconctl build -q -t shop_base web", DEADLINE).unwrap();
-    let warned = build_from("shop_base");
-    assert!(warned.contains("differs from this manager's"), "{warned}");
-    let pinned = build_from(warned.split('`').find(|part| part.contains("@sha256:")).unwrap());
+    let pinned = build_from("shop_base");
     assert!(!pinned.contains("warning"), "{pinned}");
     assert_eq!(cluster.rconctl("h2").line("run --rm --network none child cat /rebuilt").unwrap(), "two");
 }

@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 /// `db` comes before the service that it names, and runs on another node than the manager.
 const STACK: &str = r#"
-x-quick: &quick {image: IMAGE, stop_signal: KILL}
+x-quick: &quick {image: IMAGE, stop_signal: KILL, deploy: {update_config: {monitor: 100ms}}}
 services:
   db:
     <<: *quick
     command: httpd -f -p 80 -h /etc
     deploy:
       placement: {constraints: [node.hostname==h2]}
-      update_config: {monitor: 1h}
-      rollback_config: {monitor: 1h}
+      update_config: {monitor: MONITOR}
+      rollback_config: {monitor: MONITOR}
       x-rcon: {allow_from: [SOURCES], allow_to: none}
   report: {<<: *quick, command: sleep 100000}
   web: {<<: *quick, command: sleep 100000}
@@ -29,13 +29,14 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
     let (h1, docker) = (cluster.rconctl("h1"), Docker::rcon(&cluster.lab, "h1"));
     let file = cluster.lab.directory().join("stack.yaml");
-    let deploy = |sources: &str, flags: &[&str]| {
-        fs::write(&file, STACK.replace("IMAGE", IMAGE).replace("SOURCES", sources)).unwrap();
+    let deploy_monitored = |monitor: &str, sources: &str, flags: &[&str]| {
+        fs::write(&file, STACK.replace("IMAGE", IMAGE).replace("SOURCES", sources).replace("MONITOR", monitor)).unwrap();
         let command = ["stack", "deploy", "--resolve-image", "never", "-c", file.to_str().unwrap(), "shop"];
         let finished = h1.finish(&[&command[..], flags].concat()).unwrap();
         assert_eq!(finished.stderr, "");
         finished.success().unwrap()
     };
+    let deploy = |sources: &str, flags: &[&str]| deploy_monitored("1h", sources, flags);
     let fetch = |client: &str| h1.line(&format!("service exec shop_{client}.1 timeout 20 wget -qO /dev/null http://db/hostname"));
     let allowed = || {
         let is_allowed =
@@ -43,6 +44,8 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
         ["report", "web"].into_iter().filter(is_allowed).collect::<Vec<_>>()
     };
 
+    deploy_monitored("100ms", "'web:80', 'report:80'", &[]);
+    // None of the later changes waits for the monitor time of an hour.
     deploy("'web:80', 'report:80'", &[]);
     let tasks = h1.wait_for_tasks("shop_db", 1);
     for client in ["report", "web"] {
@@ -50,13 +53,13 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     }
     let planned = deploy("'web:80'", &["--dry-run"]);
     assert_eq!(planned.trim(), "~ service shop_db\n    - NetworkPolicy.AllowFrom: \"shop_report:80\"");
-    deploy("'web:80'", &[]);
+    let assert_unmonitored = |output: String| assert!(!output.contains("seconds to verify"), "{output}");
+    assert_unmonitored(deploy("'web:80'", &[]));
     assert_eq!(allowed(), ["web"]);
 
-    // None of these waits for the monitor period of an hour.
-    h1.line("service update --allow-from-rm shop_web:80 --allow-from-add shop_report shop_db").unwrap();
+    assert_unmonitored(h1.line("service update --allow-from-rm shop_web:80 --allow-from-add shop_report shop_db").unwrap());
     assert_eq!(allowed(), ["report"]);
-    h1.line("service rollback shop_db").unwrap();
+    assert_unmonitored(h1.line("service rollback shop_db").unwrap());
     assert_eq!(allowed(), ["web"]);
 
     let docker_update = |edit: &dyn Fn(&mut Value)| {
@@ -72,8 +75,15 @@ fn lists_from_compose_flags_and_docker_labels_are_enforced_when_the_command_retu
     assert_eq!(allowed(), [""; 0]);
     let refused = docker_update(&|labels| labels["rcon.allow_from"] = "*".into());
     assert!(refused["message"].as_str().unwrap().contains("no such label"), "{refused}");
-    let opened = docker_update(&|labels| drop(labels.as_object_mut().unwrap().remove("rcon.allow-from")));
-    assert!(opened["Warnings"].to_string().contains("allow list is removed"), "{opened}");
+    let omit_list = |labels: &mut Value| drop(labels.as_object_mut().unwrap().remove("rcon.allow-from"));
+    let kept = docker_update(&omit_list);
+    assert!(kept["Warnings"].to_string().contains("service shop_db keeps rcon.allow-from"), "{kept}");
+    assert_eq!(allowed(), [""; 0]);
+    let opened = docker_update(&|labels| {
+        omit_list(labels);
+        labels["rcon.unprotect"] = "shop_db".into();
+    });
+    assert_eq!(opened, json!({"Warnings": null}));
     assert_eq!(allowed(), ["report", "web"]);
     assert_eq!(h1.tasks("shop_db").unwrap(), tasks);
 

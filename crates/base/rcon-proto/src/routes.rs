@@ -62,6 +62,12 @@ impl v1::Route {
         !self.redirect.is_empty()
     }
 
+    /// Whether it has `allow` or `auth`.
+    #[must_use]
+    pub fn is_protected(&self) -> bool {
+        !self.allow.is_empty() || !self.auth.is_empty()
+    }
+
     /// Whether its host stands for any first label.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
@@ -101,6 +107,20 @@ impl v1::MeshRoute {
     /// Its mesh port and those of its tasks, with repetitions.
     pub fn mesh_ports(&self) -> impl Iterator<Item = u32> {
         self.task_ports.iter().map(|task| task.mesh_port).chain([self.mesh_port])
+    }
+}
+
+impl v1::Service {
+    /// Whether it neither has a route nor lends one to another service.
+    #[must_use]
+    pub fn serves_no_route(&self) -> bool {
+        self.mesh_routes.iter().all(|wire| wire.route.is_none())
+    }
+
+    /// Whether it has retired, and only waits for its tasks to stop. It then has no name in the cluster, and is not listed.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        self.is_retiring && self.serves_no_route()
     }
 }
 

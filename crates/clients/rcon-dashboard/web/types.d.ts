@@ -224,9 +224,14 @@ interface Volume {
   standby: { recoveryPointMs: number | null; healthy: boolean } | null;
 }
 
-interface Deploy {
+interface Release {
+  number: number;
   timeMs: number;
-  rollback: boolean;
+  action: string;
+  author: string;
+  commit: string;
+  verdict: State;
+  reason: string;
   changed: { names: string[]; total: number };
   removed: { names: string[]; total: number };
 }
@@ -268,7 +273,8 @@ interface Denial {
 interface Messages {
   cluster: Cluster;
   usage: Usage;
-  problems: Problem[];
+  /** Null while they are unknown. */
+  problems: Problem[] | null;
   events: ClusterEvent[];
   history: Point[];
   logs: LogLine[];
@@ -277,7 +283,7 @@ interface Messages {
   links: Links;
   volumes: Volumes;
   disk: Disk;
-  deploys: Deploy[];
+  releases: Release[];
 }
 
 // Types of the page itself.
@@ -300,6 +306,8 @@ interface ViewProps {
   cluster: Index;
   usage: Usage;
   problems: Problem[];
+  /** Whether the managers have sent their list of problems. */
+  isChecked: boolean;
   events: ClusterEvent[];
   query: string;
 }

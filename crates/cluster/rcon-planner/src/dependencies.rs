@@ -2,12 +2,13 @@
 //!
 //! Held tasks stay pending. Once one task of a specification has a node, nothing of it is held again: not a restart, not a further replica.
 
-use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskState};
+use rcon_proto::v1::{self, DependencyCondition, TaskState};
 use rcon_state::State;
-use rcon_types::{ContainerName, Failure, FailureKind, ServiceId, TemplateId};
+use rcon_types::{ContainerName, Failure, FailureKind, TemplateId};
 
 use crate::{
     counts::count_tasks,
+    first_start::{awaited, current_tasks},
     orchestrator::{is_on_down_node, is_withdrawn_by_node},
     spec::is_current,
 };
@@ -31,20 +32,6 @@ pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<S
 /// The same for the template of a service's new tasks.
 pub(crate) fn service_waiting_reason(state: &State, service: &v1::Service) -> Option<String> {
     waiting_reason(state, state.template(TemplateId::from_slice(&service.template_id).ok()?)?)
-}
-
-/// The dependencies of a template, met or not, as long as its first start is still to come.
-pub(crate) fn awaited<'a>(state: &'a State, template: &v1::Template) -> Option<&'a [v1::ServiceDependency]> {
-    let id = ServiceId::from_slice(&template.service_id).ok()?;
-    let service = state.service(id).filter(|service| service.template_id == template.id)?;
-    let dependencies = &service.spec.as_ref()?.depends_on;
-    if dependencies.is_empty() || !matches!(service.change(), ServiceChange::Create | ServiceChange::Update) {
-        return None;
-    }
-    let follows_a_run =
-        |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| !matches!(origin.cause(), TaskCause::New | TaskCause::Update));
-    let has_begun = current_tasks(state, id, service).any(|task| task.assigned_ms != 0 || follows_a_run(task));
-    (!has_begun).then_some(dependencies)
 }
 
 /// Checks the dependencies of a specification.
@@ -103,8 +90,4 @@ fn has_started(spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
         || task.awaits_port()
         || matches!(task.state(), TaskState::Complete | TaskState::Failed)
         || (is_probed && task.assigned_ms != 0)
-}
-
-fn current_tasks<'a>(state: &'a State, id: ServiceId, service: &'a v1::Service) -> impl Iterator<Item = &'a v1::Task> {
-    state.tasks_of_service(id).map(|(_, task)| task).filter(move |task| is_current(state, service, task))
 }

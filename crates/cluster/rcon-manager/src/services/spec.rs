@@ -27,12 +27,14 @@ use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
 /// The longest duration in a specification: ten years. Sums of such times cannot overflow.
 const LONGEST_MS: u64 = 10 * 366 * 86_400_000;
 
-pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
+pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
     check(spec.encoded_len() <= SPEC_BYTES, "the specification", format!("it has more than {SPEC_BYTES} bytes"))?;
     let mode = ServiceMode::try_from(spec.mode).map_err(|_| refusal("--mode", UNKNOWN))?;
     counts(&mut spec, mode)?;
     spec.update = update_config("--update", spec.update.take(), mode)?;
     spec.rollback = update_config("--rollback", spec.rollback.take(), mode)?;
+    spec.job_deadline_ms = spec.job_deadline_ms.filter(|_| spec.runs_once());
+    duration("--update-deadline", spec.job_deadline_ms.unwrap_or(0))?;
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
@@ -45,7 +47,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     restrict_api_socket(state, &mut spec)?;
     routes::normalise(state, &mut spec).map_err(|failure| failure.field("--route"))?;
     policy::normalise(&mut spec)?;
-    order::normalise(state, &mut spec);
+    order::normalise(&mut spec);
     drain::normalise(state, &mut spec);
     required_volumes(&mut spec);
     rcon_planner::volumes::standby::validate(&spec)?;
@@ -57,16 +59,16 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
 }
 
 /// Refuses a normalised specification that the cluster cannot run now. That may also hold for an earlier one, which a rollback restores.
-pub(super) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+pub(crate) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     super::cluster_ports::check_service(state, spec)?;
-    let current = state.service_by_name(&spec.name).and_then(|id| state.service(id));
+    let current = state.service_named(&spec.name);
     current.iter().try_for_each(|service| rcon_planner::outdated::check_update(state, service, spec))?;
     rcon_planner::outdated::check_additions(state, current, spec)
 }
 
 /// A service from before the restriction keeps its access until it is deployed again. Scaling is no deploy, and must replace no task.
 fn restrict_api_socket(state: &State, spec: &mut v1::ServiceSpec) -> Result<(), Failure> {
-    let current = state.service_by_name(&spec.name).and_then(|id| state.service(id)?.spec.as_ref());
+    let current = state.spec_named(&spec.name);
     let scaled = current.filter(|old| old.replicas != spec.replicas && (&old.labels, &old.endpoint) == (&spec.labels, &spec.endpoint));
     let task = spec.task.get_or_insert_default();
     let is_exempt =

@@ -9,7 +9,10 @@ mod gate;
 mod logins;
 mod nodes;
 mod pins;
+mod releases;
+mod rollback_target;
 mod rules;
+mod saved_stacks;
 
 use rcon_proto::{
     format::{CURRENT, PREVIOUS},
@@ -20,7 +23,7 @@ pub(crate) use self::rules::Rule;
 use self::rules::format_of;
 pub use self::{
     claims::{has_claims, replace_pins},
-    gate::{admits, restrict},
+    gate::{admits, restrict, restrict_status},
     nodes::{check_join, check_session, is_outdated, managers_left},
 };
 use crate::{
@@ -96,6 +99,10 @@ impl Transition {
         let written = self.write_cluster(&v1::Cluster { encrypt_overlays, ..cluster.clone() });
         if begins(Rule::CopyIds) {
             self.issue_copy_ids();
+        }
+        if begins(Rule::Releases) {
+            self.mark_served_services();
+            self.migrate_stacks();
         }
         written
     }

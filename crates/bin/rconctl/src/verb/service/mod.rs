@@ -4,7 +4,6 @@ pub mod client;
 mod create;
 mod exec;
 pub mod image;
-pub mod image_volumes;
 pub mod inspect;
 pub mod logs;
 pub mod ls;
@@ -16,11 +15,13 @@ mod scale;
 mod spec;
 pub mod state;
 pub mod target;
+mod unprotect;
 mod update;
 pub mod wait;
 
 use clap::Subcommand;
 
+pub use self::unprotect::{Unprotect, named_protection};
 use crate::{connect::Agent, report::Outcome};
 
 /// The verbs of `rconctl service`.
