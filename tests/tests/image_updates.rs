@@ -80,9 +80,9 @@ fn a_service_keeps_its_image_when_the_registry_loses_the_tag_or_fails() {
     assert_ne!(image(&cluster), first);
 
     proxy.intercept(|request, _| request.contains("/manifests/stable").then(|| response(404, &[], b"")));
-    assert_is_refused(&cluster, &tag, "--no-resolve-image");
+    assert_is_refused(&cluster, &tag, "to keep the image that the service runs now");
     h1.run(&["rmi", &tag]).unwrap();
-    assert_is_refused(&cluster, &tag, "--no-resolve-image");
+    assert_is_refused(&cluster, &tag, "to keep the image that the service runs now");
     h1.run(&["tag", "unpushed", &tag]).unwrap();
     assert_is_refused(&cluster, &tag, OLDER);
     // The lookup fails as in an outage, but without the retries.
@@ -110,7 +110,7 @@ fn a_service_keeps_its_image_when_the_registry_loses_the_tag_or_fails() {
     assert_ne!(image(&cluster), pulled);
     h1.run(&["rmi", &tag]).unwrap();
     proxy.intercept(|request, _| request.contains("/manifests/").then(|| response(403, &[], b"")));
-    assert_is_refused(&cluster, &tag, "--no-resolve-image");
+    assert_is_refused(&cluster, &tag, "to keep the image that the service runs now");
 }
 
 #[test]
