@@ -16,6 +16,7 @@ mod cluster_ports;
 mod combinations;
 mod compatibility;
 mod compose;
+mod compose_files;
 mod containers;
 mod dashboard;
 mod data_mount;

@@ -8,6 +8,7 @@ pub mod alerts;
 pub mod assignments;
 pub mod backups;
 pub mod batches;
+pub mod binds;
 pub mod certificates;
 pub mod cluster_ports;
 pub mod convert;
@@ -33,6 +34,7 @@ mod saved_service;
 pub mod secrets;
 mod service_field;
 pub mod services;
+pub mod sidecars;
 pub mod volumes;
 
 /// The generated messages.

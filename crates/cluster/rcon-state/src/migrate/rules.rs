@@ -42,6 +42,10 @@ pub(crate) enum Rule {
     OutdatedHistory,
     /// Stacks have releases, and verdicts say which specification a rollback restores.
     Releases,
+    /// Slots claim bound directories and changed anonymous volumes, and replicas that write to a volume share one copy.
+    SlotData,
+    /// A task may have a fixed address, or be the sidecar of another.
+    FixedPlaces,
 }
 
 impl Rule {
@@ -53,7 +57,7 @@ impl Rule {
             Self::Names | Self::PlacementCheck | Self::Secrets => 4,
             Self::NetworkOptions | Self::Traffic | Self::SafeUpdates | Self::ServiceLogins | Self::Claims => 6,
             Self::CopyIds | Self::Listening => 7,
-            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory | Self::Releases => 8,
+            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory | Self::Releases | Self::SlotData | Self::FixedPlaces => 8,
         }
     }
 
