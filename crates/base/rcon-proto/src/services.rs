@@ -143,7 +143,11 @@ impl v1::Task {
             TaskState::Running => {
                 let has_other_ports = reported.listening.is_some() && reported.listening.as_deref() != self.listening();
                 let has_changed = has_other_ports || reported.withdrawn != self.is_withdrawn_by_node();
-                reported.local_restarts == restarts && has_changed && !self.is_meant_to_stop()
+                let is_known = |new: &v1::AnonymousVolume| {
+                    self.anonymous_volumes().iter().any(|old| old.name == new.name && (old.is_changed || !new.is_changed))
+                };
+                let has_other_volumes = !reported.anonymous_volumes.iter().all(is_known);
+                reported.local_restarts == restarts && (has_other_volumes || (has_changed && !self.is_meant_to_stop()))
             }
             state => state.is_finished() && state != TaskState::Remove,
         }
@@ -195,10 +199,14 @@ impl v1::ServiceSpec {
             secrets,
             drains_requests,
             restricts_api_socket,
+            seeds,
+            post_start,
+            pre_stop,
         } = wanted;
         (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
             && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
             && (*drains_requests, *restricts_api_socket) == (actual.drains_requests, actual.restricts_api_socket)
+            && (seeds, post_start, pre_stop) == (&actual.seeds, &actual.post_start, &actual.pre_stop)
             && self.endpoint.as_ref() == endpoint
     }
 }

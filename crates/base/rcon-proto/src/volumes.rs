@@ -63,8 +63,17 @@ pub fn settings_hash(driver: &str, options: &BTreeMap<String, String>) -> u64 {
     }
     let driver = if driver.is_empty() { "local" } else { driver };
     let texts = [driver].into_iter().chain(options.iter().flat_map(|(key, value)| [key.as_str(), value.as_str()]));
-    let bytes = texts.flat_map(|text| text.bytes().chain([0]));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)).max(1)
+    fnv(texts.flat_map(|text| text.bytes().chain([0]))).max(1)
+}
+
+/// The name of a node's record of what the cluster knows under this name. It must be the same in all versions.
+#[must_use]
+pub fn local_name(name: &str) -> String {
+    if crate::binds::is_path(name) { format!("bind-{:016x}", fnv(name.bytes())) } else { name.to_owned() }
+}
+
+fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
+    bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 impl v1::VolumeMount {
@@ -141,6 +150,12 @@ impl v1::NodeVolume {
     #[must_use]
     pub fn has_files(&self) -> bool {
         self.content() == VolumeContent::Data
+    }
+
+    /// Whether it stands for a path at which the node has nothing.
+    #[must_use]
+    pub fn is_absent(&self) -> bool {
+        self.content() == VolumeContent::Absent
     }
 
     /// Whether its files are not on the node.

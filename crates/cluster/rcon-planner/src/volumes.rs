@@ -1,9 +1,10 @@
-//! Decisions about the named volumes of services: where a slot may run, what `volume adopt`, `forget` and `move` write, and what users
+//! Decisions about the volumes and binds of services: where a slot may run, what `volume adopt`, `forget` and `move` write, and what users
 //! are told.
 //!
 //! The state has nodes' inventories, the recorded copies, and the slots' claims on them (`proto/rcon/v1/volume_state.proto`).
 
 mod advice;
+mod binds;
 mod commands;
 mod first_claim;
 mod inventory;
@@ -23,16 +24,17 @@ mod tasks;
 mod warnings;
 
 pub(crate) use advice::Advice;
+pub use binds::claim_used_paths;
 pub use commands::{Decision, adopt, forget};
 pub use inventory::inventory_update;
 pub(crate) use listing::node_name;
 pub use listing::recorded_copies;
-pub(crate) use mounts::{has_named_volumes, migration, writes_local_volumes};
+pub(crate) use mounts::{has_volumes, migration, writes_local_volumes};
 pub use moves::{begin_move, end_move};
 pub use name_clashes::name_clashes;
 pub use needed::{last_standbys, only_copies, services_needing};
 pub(crate) use needs::{Needs, NewClaims, Obstacle};
 pub(crate) use resolver::Resolver;
 pub(crate) use sharing::{Member, Sharing, deploy_ends_ms};
-pub(crate) use tasks::{bound_node, excludes, has_recorded_volumes, must_stop, planned, uses_recorded_volumes};
+pub(crate) use tasks::{bound_node, excludes, has_recorded_volumes, lacks_anonymous_volume, must_stop, planned, uses_recorded_volumes};
 pub use warnings::warnings;

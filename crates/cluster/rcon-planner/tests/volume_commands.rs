@@ -39,7 +39,7 @@ fn an_adopted_copy_is_used_only_when_the_task_on_a_node_that_is_up_has_ended() {
 
 #[test]
 fn only_the_replica_whose_node_is_lost_is_adopted_or_forgotten() {
-    let mut cluster = Cluster::running(3, db(3));
+    let mut cluster = Cluster::with_copy_per_replica(3, db(3));
     cluster.add_node(4);
     assert_eq!(cluster.forget("data", "", "").unwrap_err().kind, FailureKind::InvalidArgument);
     cluster.remove_node(2);

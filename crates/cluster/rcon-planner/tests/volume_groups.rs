@@ -57,12 +57,12 @@ fn the_tasks_of_a_deploy_wait_for_no_further_service() {
 }
 
 #[test]
-fn replicas_still_spread_when_another_service_names_their_volume() {
-    let mut cluster = Cluster::new(3);
-    cluster.create(web(3).volume(""));
-    cluster.create(service("backup", &["data"]).with(|spec| spec.replicas = Some(0)));
+fn replicas_start_on_a_node_with_room_for_all() {
+    let mut cluster = Cluster::running(2, web(1).named("other").memory(NODE_MEMORY / 2));
+    crowd(&mut cluster, 2);
+    cluster.create(web(3).volume("").memory(1));
     cluster.run(5);
-    assert_eq!(cluster.spread(), [1, 1, 1]);
+    assert_eq!(cluster.spread(), [0, 3]);
 }
 
 #[test]

@@ -270,7 +270,7 @@ fn giving_up_one_volume_of_a_move_cancels_that_for_the_others() {
 
 #[test]
 fn a_replica_that_was_to_start_empty_keeps_the_copy_that_it_has_got_under_another_name() {
-    let mut cluster = Cluster::running(3, db(2));
+    let mut cluster = Cluster::with_copy_per_replica(3, db(2));
     cluster.forget("data", "h1", "").unwrap();
     for (old, new) in [("web", "renamed"), ("renamed", "web")] {
         cluster.remove_service(old);

@@ -83,12 +83,12 @@ fn a_pin_outlives_scaling_down() {
         cluster.update(db(replicas));
         cluster.run(5);
     }
-    assert_eq!(cluster.placement(), "1:h1 2:h1 3:h2");
+    assert_eq!(cluster.placement(), "1:h1 2:h1 3:h1");
 }
 
 #[test]
 fn scaling_down_keeps_the_lowest_slots_even_if_their_node_is_down() {
-    let mut cluster = Cluster::running(2, db(2));
+    let mut cluster = Cluster::with_copy_per_replica(2, db(2));
     cluster.disconnect(1);
     cluster.update(db(1));
     cluster.run(30);
@@ -108,13 +108,36 @@ fn a_first_task_goes_to_the_node_that_has_the_volume() {
 }
 
 #[test]
-fn replicas_share_imported_data_and_spread_over_volumes_that_were_only_created() {
-    for (content, expected) in [(VolumeContent::Data, [0, 3, 0]), (VolumeContent::Empty, [1, 1, 1])] {
+fn replicas_share_one_copy() {
+    for content in [VolumeContent::Data, VolumeContent::Empty] {
         let mut cluster = Cluster::new(3);
         cluster.put_volume(2, "data", content);
         cluster.create(db(3));
         cluster.run(5);
-        assert_eq!(cluster.spread(), expected, "{content:?}");
+        assert_eq!(cluster.spread(), [0, 3, 0], "{content:?}");
+    }
+    let mut cluster = Cluster::running(3, db(2).one_per_node());
+    assert_pending(&mut cluster, "give each replica its own files with {{.Task.Slot}}");
+}
+
+#[test]
+fn replicas_keep_their_copies_and_a_further_one_waits_for_the_choice_among_them() {
+    let mut cluster = Cluster::with_copy_per_replica(3, db(2));
+    cluster.update(db(3));
+    assert_pending(&mut cluster, "exists on nodes h1, h2, and the right copy is not known");
+    cluster.adopt("data", 2, "").unwrap();
+    cluster.run(5);
+    assert_eq!(cluster.placement(), "1:h1 2:h2 3:h2");
+}
+
+#[test]
+fn with_files_on_several_nodes_readers_spread_and_writers_wait() {
+    for (spec, expected) in [(read_only(db(2)), [0, 1, 1]), (db(2), [0, 0, 0])] {
+        let mut cluster = Cluster::new(3);
+        [2, 3].into_iter().for_each(|node| cluster.put_volume(node, "data", VolumeContent::Data));
+        cluster.create(spec);
+        cluster.run(5);
+        assert_eq!(cluster.spread(), expected);
     }
 }
 
@@ -254,25 +277,7 @@ fn start_first_is_honoured_unless_a_task_writes_to_a_local_volume_and_then_the_c
 }
 
 #[test]
-fn replicas_that_begin_to_write_to_a_local_volume_of_one_name_get_a_warning() {
-    let cluster = Cluster::new(2);
-    for (before, spec, warns) in [
-        (None, db(2), true),
-        (Some(db(1)), db(2), true),
-        (Some(db(2)), db(3), false),
-        (None, db(1), false),
-        (None, read_only(db(2)), false),
-        (None, db(2).constraint("node.hostname==h1"), false),
-        (None, web(2).volume("nfs"), false),
-        (None, web(2).named_volume("db-{{.Task.Slot}}", "local"), false),
-    ] {
-        let said = warnings(&cluster.log.state, before.as_ref().map(|before| &before.0), &spec.0).concat();
-        assert_eq!(said.contains("each node has its own copy") && said.contains("{{.Task.Slot}}"), warns, "{:?}: {said}", spec.0);
-    }
-}
-
-#[test]
-fn new_driver_options_leave_the_slot_with_its_data_and_a_warning() {
+fn new_driver_options_are_refused_and_stored_ones_leave_the_slot_with_its_data() {
     let with_options = db(1).container(|container| {
         let Some(v1::mount::Source::Volume(volume)) = &mut container.mounts[0].source else { unreachable!() };
         volume.options = [("type".to_owned(), "nfs".to_owned())].into();
@@ -280,8 +285,8 @@ fn new_driver_options_leave_the_slot_with_its_data_and_a_warning() {
     let mut cluster = Cluster::running(2, db(1));
     crowd(&mut cluster, 1);
     cluster.remove_service("web");
-    let said = warnings(&cluster.log.state, None, &with_options.0);
-    assert!(said[0].starts_with("volume `data` exists on node h1 with another driver or other options, and is unchanged"), "{said:?}");
+    let said = rcon_planner::volumes::check_settings(&cluster.log.state, None, &with_options.0).unwrap_err().message;
+    assert!(said.starts_with("volume `data` exists on node h1 with another driver or other options"), "{said}");
     cluster.create(with_options);
     cluster.run(10);
     assert_eq!(cluster.placement(), "1:h1");
@@ -318,7 +323,7 @@ fn a_job_that_runs_while_a_service_is_scaled_away_or_removed_does_not_take_its_v
             cluster.update(db(2))
         }
         cluster.run(5);
-        assert_eq!((cluster.completions_of("backup"), cluster.placement()), (vec![1], "1:h1 2:h2".to_owned()));
+        assert_eq!((cluster.completions_of("backup"), cluster.placement()), (vec![1], "1:h1 2:h1".to_owned()));
     }
 }
 
@@ -332,7 +337,7 @@ fn after_a_restore_a_further_replica_waits_for_the_nodes_that_may_have_its_volum
     assert_pending(&mut cluster, "volume `data` may be on node h3");
     cluster.reconnect(3);
     cluster.run(5);
-    assert_eq!(cluster.placement(), "1:h1 2:h3");
+    assert_eq!(cluster.placement(), "1:h1 2:h1");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Nodes' inventories of volumes, the copies that the cluster has recorded, and the claims of slots on them, with their indexes.
 
 mod identity;
+mod paths;
 mod replications;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 pub use identity::{Claimed, CopyState};
 use imbl::{OrdMap, OrdSet};
 use rcon_proto::{
+    binds::is_path,
     convert::{self, Malformed},
     v1::{self, VolumeContent},
 };
@@ -76,9 +78,12 @@ impl Volumes {
                 self.index.reported_ids.insert((volume.copy_id, name.to_owned(), node));
             }
             volumes.insert(name.to_owned(), Arc::new(volume));
-            self.index.reported.insert((name.to_owned(), node));
         } else {
             volumes.remove(name);
+        }
+        if volumes.get(name).is_some_and(|volume| !volume.is_absent()) {
+            self.index.reported.insert((name.to_owned(), node));
+        } else {
             self.index.reported.remove(&(name.to_owned(), node));
         }
     }
@@ -165,10 +170,10 @@ impl State {
         self.nodes().filter(move |(id, node)| Rule::Claims.is_known_to(node) && self.current_inventory(*id).is_none()).map(|(id, _)| id)
     }
 
-    /// A volume as its node has last reported it.
+    /// A volume as its node has last reported it. A path at which the node has nothing is none.
     #[must_use]
     pub fn reported_volume(&self, name: &str, node: NodeId) -> Option<&v1::NodeVolume> {
-        self.volume_inventory(node)?.volumes.get(name).map(Arc::as_ref)
+        self.reported_path(name, node).filter(|volume| !volume.is_absent())
     }
 
     /// The volumes of a name that nodes have reported, in order of the nodes' ids.
@@ -218,6 +223,18 @@ impl State {
         self.workloads.volumes.claims.range(bound(slot)..bound(slot.saturating_add(1))).map(|(_, claim)| claim.as_ref())
     }
 
+    /// The claims of all slots of a service.
+    pub fn claims_of_service<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a v1::VolumeClaim> {
+        let later = self.workloads.volumes.claims.range((service.to_owned(), 0, String::new())..).map(|(_, claim)| claim.as_ref());
+        later.take_while(move |claim| claim.service == service)
+    }
+
+    /// The claims on the anonymous volumes that a task of the template mounts in a slot.
+    pub fn anonymous_claims<'a>(&'a self, template: &'a v1::Template, slot: u64) -> impl Iterator<Item = &'a v1::VolumeClaim> {
+        let is_mounted = move |target: &str| !target.is_empty() && template.task.iter().all(|task| !task.has_other_mount_at(target));
+        self.claims_of_slot(&template.service_name, slot).filter(move |claim| is_mounted(&claim.target))
+    }
+
     /// The claims on a volume of one node, or with `None`, those that wait for a new volume of that name.
     pub fn claims_on<'a>(&'a self, name: &str, node: Option<NodeId>) -> impl Iterator<Item = &'a v1::VolumeClaim> + use<'a> {
         let name = name.to_owned();
@@ -239,7 +256,8 @@ impl State {
     pub fn is_copy_missing(&self, copy: &v1::VolumeCopy) -> bool {
         let Some((node, inventory)) = copy.node().and_then(|node| Some((node, self.current_inventory(node)?))) else { return false };
         let must_exist = copy.used && copy.exists;
-        match inventory.volumes.get(&copy.name) {
+        match self.reported_volume(&copy.name, node) {
+            None if is_path(&copy.name) => copy.had_files && inventory.volumes.contains_key(&copy.name),
             None => must_exist && !inventory.truncated,
             Some(volume) if must_exist => !self.is_intact_copy(copy, node, volume),
             Some(volume) => volume.content() == VolumeContent::Lost && copy.id != 0 && volume.copy_id == copy.id && !copy.may_be_empty,
@@ -281,10 +299,10 @@ impl State {
         self.volume_copies(&copy.name).any(|(_, source)| source.move_to == copy.node_id)
     }
 
-    /// How many current or unrecorded copies of a volume there are that were not created for this service.
+    /// How many current or unrecorded copies of a volume there are that keep a slot of this service from getting a new one.
     #[must_use]
     pub fn foreign_copies(&self, name: &str, service: &str) -> u32 {
-        let recorded = self.volume_copies(name).filter(|(_, copy)| copy.is_current() && copy.creator != service);
+        let recorded = self.volume_copies(name).filter(|(_, copy)| copy.is_current() && !self.may_copy_again(copy, service));
         u32::try_from(recorded.count() + self.unrecorded_volumes(name).count()).unwrap_or(u32::MAX)
     }
 

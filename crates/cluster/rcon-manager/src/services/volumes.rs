@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use rcon_planner::volumes::{self, Decision};
-use rcon_proto::v1;
+use rcon_proto::{binds::tracked_path, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::Failure;
 use tokio::time::timeout;
@@ -16,6 +16,7 @@ pub(super) async fn list(shared: &Shared, name: &str) -> Result<v1::ListVolumesR
 }
 
 pub(super) async fn adopt(shared: &Shared, request: &v1::AdoptVolumeRequest) -> Result<v1::VolumeChange, Failure> {
+    let request = &v1::AdoptVolumeRequest { volume: stored_name(&request.volume), ..request.clone() };
     wait_for_files(shared, request).await?;
     let change =
         run(shared, false, |state| volumes::adopt(state, &request.volume, find_node(shared, state, &request.node)?, &request.from_node));
@@ -27,7 +28,7 @@ async fn wait_for_files(shared: &Shared, request: &v1::AdoptVolumeRequest) -> Re
     let node = find_node(shared, &shared.replica.read().await?, &request.node)?;
     let can_decide = |_: &_| {
         let state = shared.replica.state();
-        state.reported_volume(&request.volume, node).is_none_or(|volume| volume.has_files() || volume.is_external())
+        state.reported_path(&request.volume, node).is_none_or(|volume| volume.has_files() || volume.is_external())
             || volumes::adopt(&state, &request.volume, node, &request.from_node).is_ok()
     };
     let _ = timeout(VOLUME_REPORT_DEADLINE, shared.replica.revision().wait_for(can_decide)).await;
@@ -35,6 +36,7 @@ async fn wait_for_files(shared: &Shared, request: &v1::AdoptVolumeRequest) -> Re
 }
 
 pub(super) async fn forget(shared: &Shared, request: &v1::ForgetVolumeRequest) -> Result<v1::VolumeChange, Failure> {
+    let request = &v1::ForgetVolumeRequest { volume: stored_name(&request.volume), ..request.clone() };
     let change = run(shared, request.dry_run, |state| volumes::forget(state, request));
     let change = change.await?;
     if !request.dry_run {
@@ -55,6 +57,11 @@ pub(super) async fn end_move(shared: &Shared, request: v1::EndVolumeMoveRequest)
     let moved = request.r#move.unwrap_or_default();
     let answer = v1::VolumeChange { slots: moved.slots.clone(), ..v1::VolumeChange::default() };
     run(shared, false, |state| Ok(Decision { edit: volumes::end_move(state, &moved, request.commit)?, answer: answer.clone() })).await
+}
+
+/// A path may be written with needless slashes.
+fn stored_name(volume: &str) -> String {
+    tracked_path(volume).unwrap_or_else(|| volume.to_owned())
 }
 
 /// Proposes a decision, and decides again if copies or claims have changed in between.

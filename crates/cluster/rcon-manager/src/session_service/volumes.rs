@@ -1,16 +1,21 @@
 //! Stores which volumes a node has.
 
-use rcon_planner::volumes::inventory_update;
+use rcon_planner::volumes::{claim_used_paths, inventory_update};
 use rcon_proto::{
     v1,
     volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES},
 };
+use rcon_state::migrate;
 use rcon_types::{Failure, FailureKind, NodeId};
 
-use crate::{replica::Change, shared::Shared};
+use crate::{replica::Change, services::volumes::run, shared::Shared};
 
 /// A conflict is not retried here: the other report may be the newer one, and the node knows what is true now.
-pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolumesRequest) -> Result<v1::ReportVolumesResponse, Failure> {
+pub(super) async fn report(
+    shared: &Shared,
+    node: NodeId,
+    mut report: v1::ReportVolumesRequest,
+) -> Result<v1::ReportVolumesResponse, Failure> {
     if report.volumes.len() > MAX_REPORTED_VOLUMES {
         return Err(Failure::new(FailureKind::InvalidArgument, format!("a node reports at most {MAX_REPORTED_VOLUMES} volumes")));
     }
@@ -19,6 +24,7 @@ pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolu
     }
     let mut state = shared.replica.read().await?;
     let epoch = state.epoch();
+    migrate::restrict_volumes(&state, &mut report);
     while let Some(update) = inventory_update(&state, node, &report) {
         let is_last = update.is_last;
         shared.replica.propose(Change::new(vec![v1::op::Op::UpdateVolumeInventory(update)]), &state).await?;
@@ -27,6 +33,10 @@ pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolu
             break;
         }
     }
+    if !claim_used_paths(&state, node).edit.claims.is_empty() {
+        run(shared, false, |state| Ok(claim_used_paths(state, node))).await?;
+    }
+    let bound_paths = state.bound_paths().into_iter().map(str::to_owned).collect();
     let identities = state.unstored_copy_ids(node).map(|(name, identity)| (name.to_owned(), identity)).collect();
-    Ok(v1::ReportVolumesResponse { epoch, identities })
+    Ok(v1::ReportVolumesResponse { epoch, identities, bound_paths })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
+    binds::is_path,
     v1::{self, Availability, PendingDetail},
     volumes::MAY_BE_EMPTY_LABEL,
 };
@@ -10,7 +11,7 @@ use rcon_state::State;
 use rcon_types::NodeId;
 
 use super::{
-    commands::is_unavailable,
+    commands::{copy_and_adopt, is_unavailable, removal},
     listing::{node_list, node_name},
     needs::{Need, Needs, Obstacle, Place},
     survey::former_node,
@@ -52,10 +53,14 @@ impl Advice<'_> {
                     ),
                 )
             }
+            Obstacle::Missing { name, node } if is_path(name) => no_node(
+                &format!("directory `{name}` on node {} has lost its files", self.name(name, *node)),
+                format!("mount its file system, put the files back, or {}", self.replacement(name, *node)),
+            ),
             Obstacle::Missing { name, node } => {
                 let mut remedy = self.replacement(name, *node);
                 let found = self.state.volume_copy(name, *node).zip(self.state.reported_volume(name, *node));
-                if found.is_some_and(|(copy, volume)| copy.id != 0 && self.state.is_same_copy(copy, *node, volume)) {
+                if found.is_some_and(|(copy, volume)| copy.id != 0 && !copy.may_be_empty && self.state.is_same_copy(copy, *node, volume)) {
                     remedy += &format!("; if the service empties it itself, give the mount's volume the label `{MAY_BE_EMPTY_LABEL}=true`");
                 }
                 no_node(&format!("volume `{name}` is missing on node {}", self.name(name, *node)), remedy)
@@ -64,6 +69,10 @@ impl Advice<'_> {
                 &format!("the slot's data is in volume `{name}`, but its mount has another name on node {} now", self.name(name, *node)),
                 format!("give the mount that name, or start empty with `rconctl volume forget {name}`"),
             ),
+            Obstacle::Unreported { name, nodes } if is_path(name) => waiting(format!(
+                "waiting for {} to look for `{name}`; `rconctl node ls` shows the nodes",
+                node_list(self.state, name, nodes)
+            )),
             Obstacle::Unreported { name, nodes } => {
                 // With a recorded copy, `forget` would give up that one.
                 let is_recorded = self.state.volume_copies(name).any(|(_, copy)| copy.is_current());
@@ -217,7 +226,7 @@ impl Advice<'_> {
             let templates = others.iter().filter_map(|other| super::mounts::current_template(state, other));
             state.node(*target).is_some_and(|target| templates.into_iter().all(|template| check_node(state, template, target).is_ok()))
         };
-        let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
+        let is_movable = !is_path(name) && state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
         // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.
         let is_accepted = |target: &NodeId| super::begin_move(state, name, &node.to_string(), *target, 0).is_ok();
         let is_free = |target: &NodeId| {
@@ -239,6 +248,12 @@ impl Advice<'_> {
         }
         remedies
             .extend(target.map(|target| format!("move the volume with `rconctl volume move{option} {name} {}`", self.name(name, target))));
+        if let Some(other) = targets.iter().find(|other| is_path(name) && suits_others(other)) {
+            remedies.push(copy_and_adopt(name, &option, &self.name(name, *other)));
+        }
+        if matches!(need.place, Place::Among { .. }) && state.claims_on(name, Some(node)).any(|claim| claim.service == *service) {
+            remedies.push("give each replica its own files with {{.Task.Slot}} in the mount's source".to_owned());
+        }
         let removals = state.node(node).map(|node| constraint::removal_flags(self.template.task.as_ref(), node)).unwrap_or_default();
         if !removals.is_empty() {
             remedies.push(format!("let the service run there with `rconctl service update{removals} {service}`"));
@@ -262,6 +277,16 @@ impl Advice<'_> {
     }
 
     fn on_external(&self, name: &str, fitting: NodeId) -> PendingDetail {
+        if is_path(name) {
+            let is_mounted = self.state.reported_volumes(name).any(|(_, there)| there.is_external());
+            let holders = self.state.reported_volumes(name).filter(|(_, there)| !is_mounted || there.is_external());
+            let nodes = node_list(self.state, name, &holders.map(|(node, _)| node).collect::<Vec<_>>());
+            let (state, remedy) = if is_mounted { ("is on a file server", "mount it") } else { ("exists", "copy it") };
+            return no_node(
+                &format!("`{name}` {state} only on {nodes}, where the task does not fit"),
+                format!("{remedy} to the same path on node {}; `rconctl node ls` shows the nodes", self.name(name, fitting)),
+            );
+        }
         no_node(
             &format!("volume `{name}` has a plugin or driver options, and no node that fits has it"),
             format!(
@@ -312,7 +337,7 @@ impl Advice<'_> {
         let adopt = if may_adopt { format!(", or use it with `rconctl volume adopt {name} {host}`") } else { String::new() };
         no_node(
             &format!("the slot needs a new volume `{name}`, and node {host} still has an old one"),
-            format!("remove that with `rconctl volume rm --node {host} {name}`{adopt}"),
+            format!("{}{adopt}", removal(name, &host)),
         )
     }
 
@@ -337,9 +362,13 @@ impl Advice<'_> {
             };
             let free = (self.fitting)().into_iter().find(is_free);
             let node = free.map_or_else(|| "NODE".to_owned(), |node| self.name(name, node));
-            format!(
-                "restore a backup with `rconctl volume import --node {node} {name} FILE` and `rconctl volume adopt{option} {name} {node}`"
-            )
+            if is_path(name) {
+                copy_and_adopt(name, &option, &node)
+            } else {
+                format!(
+                    "restore a backup with `rconctl volume import --node {node} {name} FILE` and `rconctl volume adopt{option} {name} {node}`"
+                )
+            }
         };
         format!("{restore}, or start empty with `rconctl volume forget{option} {name}`")
     }

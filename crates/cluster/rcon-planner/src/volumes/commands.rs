@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
+    binds::{is_path, tracked_path},
     convert::id_bytes,
     v1::{self, VolumeCopyState},
 };
@@ -65,7 +66,8 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     if is_empty && (intact.is_none() || !replaced.is_empty() || state.unrecorded_volumes(name).next().is_some()) {
         let message =
             format!("volume `{name}` on node {} has no data, so it does not replace the slots' copy", node_name(state, name, node));
-        let hint = format!("wait until an import into it has finished, or start empty with `rconctl volume forget {name}`");
+        let first = if is_path(name) { "copy the files into it" } else { "wait until an import into it has finished" };
+        let hint = format!("{first}, or start empty with `rconctl volume forget {name}`");
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     }
     let inherited = own.or(replaced.first().copied()).cloned().unwrap_or_default();
@@ -116,7 +118,8 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
     for copy in &forgotten {
         let (meant, kept): (Vec<_>, Vec<_>) = state.claims_on(name, copy.node()).partition(|claim| is_meant(&claim.service));
         for claim in meant {
-            if copy.external || !claim.pattern.is_empty() || state.service_by_name(&claim.service).is_none() {
+            let gets_other_name = !claim.pattern.is_empty() || !claim.target.is_empty();
+            if copy.external || gets_other_name || state.service_by_name(&claim.service).is_none() {
                 change.decision.answer.slots.push(claim.slot_name());
                 change.decision.edit.removed_claims.push(claim.clone());
             } else {
@@ -218,10 +221,9 @@ impl<'a> Change<'a> {
                     && (is_given_up(&node) || state.volume_copy(name, *node).is_some())
             };
             if let Some(node) = fitting.iter().find(is_given_up).filter(|_| fitting.iter().all(is_taken)) {
-                let (service, node) = (&template.service_name, node_name(state, name, *node));
+                let (service, removal) = (&template.service_name, removal(name, &node_name(state, name, *node)));
                 self.decision.answer.warnings.push(format!(
-                    "service `{service}` fits on no node without a volume `{name}`, so it stays pending until you delete the old files with \
-                     `rconctl volume rm --node {node} {name}`"
+                    "service `{service}` fits on no node without a volume `{name}`, so it stays pending until you {removal}"
                 ));
             }
         }
@@ -263,6 +265,25 @@ impl<'a> Change<'a> {
     }
 }
 
+/// How a bound directory gets to another host. `option` is empty, or names its copy.
+pub(super) fn copy_and_adopt(path: &str, option: &str, host: &str) -> String {
+    format!("copy the directory or its backup to node {host} and run `rconctl volume adopt{option} {path} {host}`")
+}
+
+/// How a volume or a bound directory gets to another host.
+pub(super) fn relocation(name: &str, host: &str) -> String {
+    if is_path(name) { copy_and_adopt(name, "", host) } else { format!("run `rconctl volume move {name} {host}`") }
+}
+
+/// How to get rid of the old copy on a host. rcon deletes no files of a path.
+pub(super) fn removal(name: &str, host: &str) -> String {
+    if is_path(name) {
+        format!("move the old files out of `{name}` on node {host}")
+    } else {
+        format!("delete the old files with `rconctl volume rm --node {host} {name}`")
+    }
+}
+
 /// A record for the volume of a name on a node.
 pub(super) fn record(state: &State, name: &str, node: NodeId) -> v1::VolumeCopy {
     let hostname = hostname(state, node).unwrap_or_default().to_owned();
@@ -286,8 +307,12 @@ pub(super) fn obsolete(state: &State, copy: &v1::VolumeCopy) -> v1::VolumeCopy {
 }
 
 pub(super) fn check_ready(state: &State, name: &str) -> Result<(), Failure> {
-    name.parse::<VolumeName>().map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
-    if !migrate::has_claims(state) {
+    if !is_path(name) {
+        name.parse::<VolumeName>().map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
+    } else if tracked_path(name).is_none() {
+        return Err(unknown_volume(&name.escape_debug().to_string(), ""));
+    }
+    if !migrate::has_claims(state) || (is_path(name) && !state.has_slot_data()) {
         return Err(Failure::new(FailureKind::Unavailable, "the cluster is still recording its volumes after an upgrade").hint("try again"));
     }
     Ok(())
@@ -374,8 +399,11 @@ fn reported_volume<'a>(state: &'a State, name: &str, node: NodeId) -> Result<&'a
         return Err(failure.hint("start rcond on that node; `rconctl node ls` shows its status"));
     }
     state.reported_volume(name, node).ok_or_else(|| {
-        Failure::new(FailureKind::NotFound, format!("node {host} has no volume `{name}`"))
-            .hint(format!("restore it there first: `rconctl volume import --node {host} {name} FILE`"))
+        Failure::new(FailureKind::NotFound, format!("node {host} has no volume `{name}`")).hint(if is_path(name) {
+            format!("copy the directory to {host} first; a service has to bind that path")
+        } else {
+            format!("restore it there first: `rconctl volume import --node {host} {name} FILE`")
+        })
     })
 }
 

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::v1::{self, VolumeContent};
+use rcon_proto::{
+    binds::is_path,
+    v1::{self, VolumeContent},
+};
 use rcon_state::State;
 use rcon_types::NodeId;
 
@@ -89,27 +92,36 @@ impl FirstClaim<'_> {
     /// Constraints keep the service from the copies of the others, and its own node has files or a directory to bind.
     fn pinned_apart(&self) -> Option<Placed> {
         let survey = self.survey;
-        if survey.copies.values().all(|copy| copy.foreign_slots.is_empty()) {
+        if survey.copies.values().all(|copy| copy.foreign_slots.is_empty()) || survey.copies.values().any(|copy| copy.is_own) {
             return None;
         }
-        let mut nodes = survey.nodes(|copy| copy.foreign_slots.is_empty() && !copy.is_own);
+        let mut nodes = survey.nodes(|copy| copy.foreign_slots.is_empty());
         nodes.retain(|node| self.has_files(*node) && self.is_apart(*node));
         if !nodes.is_empty() {
-            return Some(Ok((Place::Among { nodes, most: self.open_slots() }, Effect::AllSlots)));
+            return Some(Ok((self.one_of(nodes), Effect::AllSlots)));
         }
         (self.volume.is_bind && self.state.nodes().any(|(node, _)| self.is_apart(node))).then(|| Ok(self.new_volume()))
     }
 
-    /// The copy of the same slot of another service, any that other services use, or files that no slot has.
+    /// The copy of the same slot of a removed service. Otherwise, for the first replica, any that other services use, or files that no
+    /// slot has.
     fn has_data(&self) -> Option<Placed> {
-        let Self { survey, slot, .. } = *self;
-        let is_shared = !survey.is_creator && survey.copies.values().any(|copy| !copy.foreign_slots.is_empty());
-        let same_slot = survey.nodes(|copy| {
-            copy.removed_slots.contains(&slot) || (copy.foreign_slots.contains(&slot) && !(survey.is_creator && copy.is_own))
-        });
-        let effect = if same_slot.len() == 1 { Effect::OtherServices } else { Effect::AllSlots };
-        let free = || survey.nodes(|copy| !copy.is_own && if is_shared { !copy.foreign_slots.is_empty() } else { !copy.has_foreign_user });
-        let mut nodes = if same_slot.is_empty() { free() } else { same_slot };
+        let Self { state, survey, slot, .. } = *self;
+        let mut nodes = survey.nodes(|copy| copy.removed_slots.contains(&slot));
+        let effect = if nodes.len() == 1 { Effect::OtherServices } else { Effect::AllSlots };
+        // Readers may have been given the same files on many nodes. A volume that `forget` has started afresh has other files.
+        let resets: BTreeSet<u64> = survey.copies.values().map(|copy| copy.reset).collect();
+        let is_reader = !self.volume.writable && !self.template.mode().is_job();
+        if nodes.is_empty() && is_reader && resets.len() == 1 && !is_path(self.name) && !mounts::is_written(state, self.name) {
+            let with_files = survey.nodes(|_| true).into_iter().filter(|node| self.has_files(*node)).collect::<BTreeSet<_>>();
+            if with_files.len() > 1 {
+                return Some(Ok((Place::Among { nodes: with_files, most: usize::MAX }, effect)));
+            }
+        }
+        if nodes.is_empty() && !survey.copies.values().any(|copy| copy.is_own) {
+            let is_shared = survey.copies.values().any(|copy| !copy.foreign_slots.is_empty());
+            nodes = survey.nodes(|copy| !is_shared || !copy.foreign_slots.is_empty());
+        }
         // The empty volume that `forget` has given another service is no alternative to files, even if only its node fits.
         if nodes.iter().any(|node| self.has_files(*node)) {
             let afresh = survey.nodes(|copy| copy.reset != 0 && copy.removed_slots.is_empty());
@@ -117,11 +129,11 @@ impl FirstClaim<'_> {
                 |node: &NodeId| !self.has_files(*node) && self.state.volume_copy(self.name, *node).is_some_and(|copy| !copy.had_files);
             nodes.retain(|node| !(afresh.contains(node) && has_no_data(node)));
         }
-        // A reader may have been given the same files on many nodes. A volume that `forget` has started afresh has other files.
-        let resets: BTreeSet<u64> = nodes.iter().filter_map(|node| Some(survey.copies.get(node)?.reset)).collect();
-        let takes_any = !self.volume.writable && !self.template.mode().is_job() && resets.len() == 1;
-        let most = if takes_any { usize::MAX } else { self.open_slots() };
-        (!nodes.is_empty()).then_some(Ok((Place::Among { nodes, most }, effect)))
+        if let Some(origin) = self.origin().filter(|origin| nodes.contains(origin) && !survey.copies.values().any(|copy| copy.is_recorded))
+        {
+            nodes = [origin].into();
+        }
+        (!nodes.is_empty()).then(|| Ok((self.one_of(nodes), effect)))
     }
 
     /// A node that has never reported is new, and cannot have a further replica's copy of a recorded volume. After a restore any may.
@@ -130,16 +142,15 @@ impl FirstClaim<'_> {
         self.wait_for_reports(|node| state.volume_inventory(node).is_some() || (state.epoch() > 1 && is_down(state, node)))
     }
 
-    /// Only the service for which the volume was created gets further copies.
+    /// Replicas see the same files.
     fn used_by_other_replicas(&self) -> Option<Placed> {
-        let survey = self.survey;
-        (!survey.is_creator && !survey.copies.is_empty())
-            .then(|| Ok((Place::Among { nodes: survey.nodes(|copy| copy.is_own), most: usize::MAX }, Effect::OtherServices)))
+        let nodes = self.survey.nodes(|copy| copy.is_own);
+        (!nodes.is_empty()).then(|| Ok((self.one_of(nodes), Effect::Nobody)))
     }
 
     /// Only its node knows that the slot had files in it.
     fn emptied(&self) -> Option<Placed> {
-        if self.volume.may_be_empty || self.state.volume_copies(self.name).next().is_some() {
+        if (self.volume.may_be_empty && !is_path(self.name)) || self.state.volume_copies(self.name).next().is_some() {
             return None;
         }
         let is_own = |used: &v1::VolumeUse| used.slot == self.slot && used.service == self.template.service_name;
@@ -159,12 +170,29 @@ impl FirstClaim<'_> {
     }
 
     fn new_volume(&self) -> (Place, Effect) {
+        let survey = self.survey;
+        // A directory that only some nodes have may have been prepared, with an owner or a disk of its own.
+        let origin = self.origin().filter(|origin| survey.empty.is_empty() || survey.empty.contains(origin));
+        let preferred = origin.map_or_else(|| survey.empty.clone(), |origin| [origin].into());
+        let excluded = survey.closed.iter().chain(&survey.external).chain(survey.copies.keys()).copied().collect();
+        (Place::New { excluded, preferred: preferred.difference(&self.tried).copied().collect() }, Effect::AllSlots)
+    }
+
+    /// Any of these copies, if there is no doubt which. The nodes that see one and the same directory count as one.
+    fn one_of(&self, nodes: BTreeSet<NodeId>) -> Place {
         let Self { state, survey, name, .. } = *self;
-        let preferred: BTreeSet<NodeId> = survey.empty.difference(&self.tried).copied().collect();
-        let effect = if preferred.is_empty() { Effect::OtherServices } else { Effect::AllSlots };
-        let missing = survey.copies.keys().filter(|node| state.volume_copy(name, **node).is_some_and(|copy| state.is_copy_missing(copy)));
-        let unusable = survey.closed.iter().chain(&survey.external).chain(missing).copied();
-        (Place::New { excluded: unusable.chain(survey.nodes(|copy| !copy.is_own)).collect(), preferred }, effect)
+        let ids: BTreeSet<u64> =
+            nodes.iter().map(|node| state.reported_volume(name, *node).map_or(0, |there| there.directory_id)).collect();
+        let Some(id) = ids.first().copied().filter(|id| *id != 0 && ids.len() == 1) else { return Place::Among { nodes, most: 1 } };
+        let same = state.reported_volumes(name).filter(|(node, there)| there.directory_id == id && !survey.closed.contains(node));
+        Place::Among { nodes: same.map(|(node, _)| node).chain(nodes).collect(), most: usize::MAX }
+    }
+
+    /// Of a path: the node on which the stack was deployed, if the constraints allow it.
+    fn origin(&self) -> Option<NodeId> {
+        let spec = self.state.spec_named(&self.template.service_name).filter(|_| is_path(self.name))?;
+        let origin = NodeId::from_slice(&spec.origin_node_id).ok()?;
+        constraint::satisfied(self.template.task.as_ref(), self.state.node(origin)?).then_some(origin)
     }
 
     /// Whether constraints allow this service, and no other user of the volume, on the node, and keep it from all their copies.
@@ -190,11 +218,5 @@ impl FirstClaim<'_> {
 
     fn has_files(&self, node: NodeId) -> bool {
         self.state.reported_volume(self.name, node).is_some_and(v1::NodeVolume::has_files)
-    }
-
-    /// How many slots of the service have no copy yet.
-    fn open_slots(&self) -> usize {
-        let replicas = self.state.spec_named(&self.template.service_name).and_then(|spec| spec.replicas);
-        usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX).saturating_sub(self.survey.own_claims).max(1)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::{convert::id_bytes, v1};
+use rcon_proto::{convert::id_bytes, v1, volumes::MAX_REPORTED_VOLUMES};
 use rcon_state::{State, limits::MAX_INVENTORY_CHANGES};
 use rcon_types::NodeId;
 
@@ -12,9 +12,11 @@ pub fn inventory_update(state: &State, node: NodeId, report: &v1::ReportVolumesR
     let stored = state.volume_inventory(node);
     let reported: BTreeMap<&str, &v1::NodeVolume> = report.volumes.iter().map(|volume| (volume.name.as_str(), volume)).collect();
     let known = stored.into_iter().flat_map(|inventory| inventory.volumes());
-    let mut removed: Vec<String> =
-        known.filter(|known| !reported.contains_key(known.name.as_str())).map(|known| known.name.clone()).collect();
-    let is_changed = |volume: &&v1::NodeVolume| state.reported_volume(&volume.name, node) != Some(*volume);
+    // A daemon that has just started learns the paths only from the answer to this report.
+    let paths = Some(state.bound_paths()).filter(|paths| paths.len() + reported.len() <= MAX_REPORTED_VOLUMES).unwrap_or_default();
+    let is_gone = |name: &&str| !reported.contains_key(*name) && !paths.contains(*name);
+    let mut removed: Vec<String> = known.map(|known| known.name.as_str()).filter(is_gone).map(str::to_owned).collect();
+    let is_changed = |volume: &&v1::NodeVolume| state.reported_path(&volume.name, node) != Some(*volume);
     let mut changed: Vec<v1::NodeVolume> = reported.into_values().filter(is_changed).cloned().collect();
     let count = removed.len() + changed.len();
     let is_awaited = state.awaits_volume_report(node);

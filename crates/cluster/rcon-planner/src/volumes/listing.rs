@@ -1,13 +1,14 @@
 //! The recorded copies as users see them, and the names of their nodes.
 
 use rcon_proto::{
+    binds::is_path,
     v1,
     volumes::{OBSOLETE, UNFINISHED_MOVE},
 };
 use rcon_state::{CopyState, State};
 use rcon_types::NodeId;
 
-use super::{commands::copy_on, tasks::is_down};
+use super::{binds::is_local_directory, commands::copy_on, tasks::is_down};
 
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 5;
@@ -17,8 +18,10 @@ const NAMED_NODES: usize = 5;
 /// They have `name`, `node`, `node_id`, `slots` and `condition` filled in.
 #[must_use]
 pub fn recorded_copies(state: &State, name: &str) -> Vec<v1::VolumeView> {
-    let is_shown =
-        |(node, copy): &(NodeId, &v1::VolumeCopy)| copy.is_current() || (state.node(*node).is_some() && state.is_copy_closed(copy));
+    let is_shown = |(node, copy): &(NodeId, &v1::VolumeCopy)| {
+        let is_data = !is_path(&copy.name) || state.reported_volume(&copy.name, *node).is_none_or(is_local_directory);
+        is_data && (copy.is_current() || (state.node(*node).is_some() && state.is_copy_closed(copy)))
+    };
     let view = |(node, copy): (NodeId, &v1::VolumeCopy)| v1::VolumeView {
         name: copy.name.clone(),
         driver: if copy.external { String::new() } else { "local".to_owned() },

@@ -1,6 +1,7 @@
-//! The named volumes that a slot mounts, with their placeholders replaced.
+//! The data that a slot mounts: named volumes with their placeholders replaced, bound directories, and anonymous volumes.
 
 use rcon_proto::{
+    binds::is_path,
     convert::id_bytes,
     v1,
     volumes::{MAY_BE_EMPTY_LABEL, is_bind},
@@ -9,11 +10,13 @@ use rcon_rules::task_template::{TaskContext, volume_name};
 use rcon_state::{State, migrate};
 use rcon_types::{NodeId, ServiceId, TemplateId, VolumeName};
 
+use super::binds;
+
 /// The usual way to give each replica a volume of its own.
 const SLOT_PLACEHOLDER: &str = "{{.Task.Slot}}";
 
 /// One volume of a slot, however often it is mounted.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct SlotVolume {
     pub name: String,
     /// The source of the mount, if `name` differs from node to node. Otherwise empty.
@@ -21,7 +24,7 @@ pub(super) struct SlotVolume {
     pub writable: bool,
     /// The mount names a plugin, or has driver options that put its files elsewhere than on the node.
     pub declared_external: bool,
-    /// The mount's options bind a directory of the node.
+    /// The mount, or its options, bind a directory of the node.
     pub is_bind: bool,
     /// The mount says that the volume is not missing when its files are gone.
     pub may_be_empty: bool,
@@ -29,9 +32,20 @@ pub(super) struct SlotVolume {
     pub standby: Option<v1::ReplicationSettings>,
     /// As the mount names it.
     pub source: String,
+    /// Of an anonymous volume: where it is mounted. Otherwise empty.
+    pub target: String,
 }
 
 impl SlotVolume {
+    fn anonymous(name: &str, target: &str) -> Self {
+        Self { name: name.to_owned(), target: target.to_owned(), writable: true, may_be_empty: true, ..Self::default() }
+    }
+
+    /// Whether the slot writes to it, and a standby could have it.
+    pub fn is_for_standby(&self) -> bool {
+        self.writable && !self.declared_external && self.target.is_empty() && !is_path(&self.name)
+    }
+
     /// Whether its files are in that node's data directory. A volume that exists is mounted as it is, whatever the mount says.
     pub fn is_local_on(&self, state: &State, node: NodeId) -> bool {
         !state.reported_volume(&self.name, node).map_or(self.declared_external, v1::NodeVolume::is_external)
@@ -46,13 +60,22 @@ impl SlotVolume {
     }
 }
 
-pub(crate) fn has_named_volumes(template: &v1::Template) -> bool {
+/// Whether any slot of the template may mount data, or need a path.
+pub(crate) fn has_volumes(state: &State, template: &v1::Template) -> bool {
     template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some()
+        || binds::tracked(state, template, 1).next().is_some()
+        || has_anonymous_claims(state, template)
 }
 
-/// Whether it has a writable named volume whose files are on its node.
-pub(crate) fn writes_local_volumes(template: &v1::Template) -> bool {
+/// Whether it writes to data that is on its node.
+pub(crate) fn writes_local_volumes(state: &State, template: &v1::Template) -> bool {
     template.task.iter().flat_map(v1::TaskSpec::named_volumes).any(|(mount, volume)| !mount.read_only && !volume.is_shared())
+        || binds::data(state, template, 1).iter().any(|volume| volume.writable)
+        || has_anonymous_claims(state, template)
+}
+
+fn has_anonymous_claims(state: &State, template: &v1::Template) -> bool {
+    state.claims_of_service(&template.service_name).any(|claim| !claim.target.is_empty())
 }
 
 /// The volumes of a slot on a node; 0 is the slot of global modes. Without a node, names that have a `pattern` mean nothing.
@@ -60,6 +83,13 @@ pub(crate) fn writes_local_volumes(template: &v1::Template) -> bool {
 /// A name that differs from task to task is left out, as no later task can want its data. So is one that a node would refuse, and a
 /// bound directory that any node can provide.
 pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: Option<NodeId>) -> Vec<SlotVolume> {
+    let mut volumes = specified(state, template, slot, node);
+    volumes.extend(state.anonymous_claims(template, slot).map(|claim| SlotVolume::anonymous(&claim.name, &claim.target)));
+    volumes
+}
+
+/// Those of them that are not anonymous.
+fn specified(state: &State, template: &v1::Template, slot: u64, node: Option<NodeId>) -> Vec<SlotVolume> {
     let mut volumes: Vec<SlotVolume> = Vec::new();
     for (mount, volume) in template.task.iter().flat_map(v1::TaskSpec::named_volumes) {
         if is_bind(&volume.driver, &volume.options) && (volume.is_shared() || (mount.read_only && !has_writer(state, &volume.name))) {
@@ -82,17 +112,24 @@ pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: O
                     may_be_empty,
                     standby,
                     source,
+                    target: String::new(),
                 });
             }
         }
     }
+    volumes.extend(binds::data(state, template, slot));
     volumes
 }
 
 fn has_writer(state: &State, source: &str) -> bool {
-    let mut mounts = current_templates(state).flat_map(|template| &template.task).flat_map(v1::TaskSpec::named_volumes);
-    state.volume_copies(source).any(|(_, copy)| copy.is_current())
-        || mounts.any(|(mount, volume)| !mount.read_only && volume.name == source)
+    state.volume_copies(source).any(|(_, copy)| copy.is_current()) || is_written(state, source)
+}
+
+/// Whether a service has a writable mount with this source.
+pub(super) fn is_written(state: &State, source: &str) -> bool {
+    let specs = state.services().filter_map(|(_, service)| service.spec.as_ref()?.task.as_ref());
+    state.path_writers(source).next().is_some()
+        || specs.flat_map(v1::TaskSpec::named_volumes).any(|(mount, volume)| !mount.read_only && volume.name == source)
 }
 
 /// False while a bound directory is known only as an external volume, which says nothing of its files.
@@ -104,13 +141,17 @@ fn tracks_bind(state: &State, name: &str) -> bool {
 
 /// The volumes of a task that has a node.
 pub(super) fn of_task(state: &State, task: &v1::Task) -> Vec<SlotVolume> {
-    state.template_of(task).map(|template| of_slot(state, template, task.slot, task.node())).unwrap_or_default()
+    let mut volumes = state.template_of(task).map(|template| specified(state, template, task.slot, task.node())).unwrap_or_default();
+    let assigned = task.volumes.iter().filter(|volume| !volume.target.is_empty()).map(|volume| (&volume.name, &volume.target));
+    let anonymous = assigned.chain(task.changed_volumes().map(|volume| (&volume.name, &volume.target)));
+    volumes.extend(anonymous.map(|(name, target)| SlotVolume::anonymous(name, target)));
+    volumes
 }
 
 /// The edits that a migrated state needs before its volumes can be planned. Usually none.
 pub(crate) fn migration(state: &State) -> Vec<v1::EditVolumes> {
     migrate::replace_pins(state, &|template, slot, node| {
-        let local = of_slot(state, template, slot, node).into_iter().filter(|volume| !volume.declared_external);
+        let local = of_slot(state, template, slot, node).into_iter().filter(|volume| !volume.declared_external && !is_path(&volume.name));
         local.map(|volume| (volume.name, volume.pattern)).collect()
     })
 }
@@ -124,16 +165,17 @@ fn template_of(state: &State, service: ServiceId) -> Option<&v1::Template> {
     state.template(TemplateId::from_slice(&state.service(service)?.template_id).ok()?)
 }
 
-/// What the tasks of a service would mount after a rollback, if that has named volumes.
+/// What the tasks of a service would mount after a rollback, if that has named volumes or binds.
 pub(super) fn rollback_template(state: &State, service: ServiceId) -> Option<v1::Template> {
-    let task = state.service(service)?.previous_spec.as_ref()?.task.as_ref().filter(|task| task.named_volumes().next().is_some())?;
+    let task = state.service(service)?.previous_spec.as_ref()?.task.as_ref();
+    let task = task.filter(|task| task.named_volumes().next().is_some() || task.binds().next().is_some())?;
     Some(v1::Template { task: Some(task.clone()), ..template_of(state, service)?.clone() })
 }
 
-/// The templates of new tasks of all services that have named volumes.
+/// The templates of new tasks of all services that have volumes.
 pub(super) fn current_templates(state: &State) -> impl Iterator<Item = &v1::Template> {
     let templates = state.services().filter_map(|(_, service)| state.template(TemplateId::from_slice(&service.template_id).ok()?));
-    templates.filter(|template| has_named_volumes(template))
+    templates.filter(move |template| has_volumes(state, template))
 }
 
 /// The name and the pattern of a source.

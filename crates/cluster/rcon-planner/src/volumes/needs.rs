@@ -11,7 +11,7 @@ pub(crate) enum Place {
     Claimed(NodeId),
     /// On one of the nodes that have data in it. With more of them than `most`, the operator has to choose.
     Among { nodes: BTreeSet<NodeId>, most: usize },
-    /// On one of the nodes on which it is an external volume.
+    /// On one of the nodes on which it is an external volume, or that have a path which ties nothing.
     External(BTreeSet<NodeId>),
     /// The node creates it, or has an empty one if it is among `preferred`.
     New { excluded: BTreeSet<NodeId>, preferred: BTreeSet<NodeId> },
@@ -27,7 +27,7 @@ pub(crate) struct Need {
 /// Whose decisions about the same volume an assignment changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effect {
-    /// Nobody's: the slot has its claim already, or needs none.
+    /// Nobody's: the slot has its claim already, follows another replica, or needs none.
     Nobody,
     OtherServices,
     AllSlots,

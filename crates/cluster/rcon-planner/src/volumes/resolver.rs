@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::v1;
+use rcon_proto::{binds::is_path, v1};
 use rcon_state::{Claimed, Slot, State};
 use rcon_types::{NodeId, ServiceId};
 
 use super::{
+    binds,
     first_claim::FirstClaim,
     lost_history,
     mounts::{self, SlotVolume},
@@ -26,24 +27,23 @@ pub(crate) struct Resolver<'a> {
     namesakes: BTreeSet<ServiceId>,
     surveys: BTreeMap<String, Survey>,
     unreported: Option<Vec<NodeId>>,
+    /// By the path of a bind that ties nothing.
+    suiting: BTreeMap<String, Result<Option<BTreeSet<NodeId>>, Obstacle>>,
 }
 
 pub(super) type Placed = Result<(Place, Effect), Obstacle>;
 
 impl<'a> Resolver<'a> {
     pub fn new(state: &'a State, template: &'a v1::Template) -> Self {
-        let templates = mounts::has_named_volumes(template).then(|| state.templates()).into_iter().flatten();
+        let templates = mounts::has_volumes(state, template).then(|| state.templates()).into_iter().flatten();
         let named_alike = templates.filter(|other| other.service_name == template.service_name);
         let namesakes = named_alike.filter_map(|other| ServiceId::from_slice(&other.service_id).ok()).collect();
-        Self { state, template, namesakes, surveys: BTreeMap::new(), unreported: None }
+        Self { state, template, namesakes, surveys: BTreeMap::new(), unreported: None, suiting: BTreeMap::new() }
     }
 
     /// What the next task of a numbered slot needs.
     pub fn needs(&mut self, slot: u64) -> Result<Needs, Obstacle> {
         let (state, template) = (self.state, self.template);
-        if !mounts::has_named_volumes(template) {
-            return Ok(Needs::default());
-        }
         let mut needs = Needs::default();
         for volume in mounts::of_slot(state, template, slot, None) {
             let (place, effect) = self.place(slot, &volume)?;
@@ -55,8 +55,27 @@ impl<'a> Resolver<'a> {
             let mut nodes = needs.volumes.iter().filter_map(|need| need.place.nodes()).flatten();
             nodes.try_for_each(|node| super::standby::check_slot(state, &volumes, node))?;
         }
-        self.check_earlier_tasks(slot, &needs)?;
+        if !needs.volumes.is_empty() {
+            self.check_earlier_tasks(slot, &needs)?;
+        }
+        self.add_other_binds(slot, &mut needs)?;
         self.check_choices(&needs).map(|()| needs)
+    }
+
+    /// A bind that ties nothing still needs a node that has its path.
+    fn add_other_binds(&mut self, slot: u64, needs: &mut Needs) -> Result<(), Obstacle> {
+        let (state, template) = (self.state, self.template);
+        for (name, _, bind) in binds::tracked(state, template, slot) {
+            if needs.volumes.iter().any(|need| need.name == name) {
+                continue;
+            }
+            let suiting = self.suiting.entry(name.clone()).or_insert_with(|| match state.nodes_awaited_for(&name) {
+                nodes if nodes.is_empty() => Ok(binds::suiting_nodes(state, template, &name, bind.make_missing)),
+                nodes => Err(Obstacle::Unreported { name: name.clone(), nodes }),
+            });
+            needs.volumes.extend(suiting.clone()?.map(|nodes| Need { name, place: Place::External(nodes), effect: Effect::Nobody }));
+        }
+        Ok(())
     }
 
     fn place(&mut self, slot: u64, volume: &SlotVolume) -> Placed {
@@ -145,7 +164,7 @@ impl<'a> Resolver<'a> {
         if let Some(node) = survey.copies.keys().copied().find(has_run_on) {
             return Ok(Place::Among { nodes: [node].into(), most: 1 });
         }
-        let shared = survey.nodes(|copy| copy.is_recorded && copy.reset == reset && !copy.is_own);
+        let shared = survey.nodes(|copy| copy.is_recorded && copy.reset == reset);
         let imported = survey.nodes(|copy| !copy.is_recorded);
         Ok(if !shared.is_empty() {
             Place::Among { nodes: shared, most: usize::MAX }
@@ -162,7 +181,11 @@ impl<'a> Resolver<'a> {
         let (state, template, name) = (self.state, self.template, volume.name.as_str());
         let tried = self.tasks_of_slot(slot).filter_map(v1::Task::node).collect();
         let must_exist = self.must_exist(volume);
-        let unreported = self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect());
+        let awaited = is_path(name).then(|| state.nodes_awaited_for(name));
+        let unreported: &[NodeId] = match &awaited {
+            Some(nodes) => nodes,
+            None => self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect()),
+        };
         let survey = self.surveys.entry(name.to_owned()).or_insert_with(|| Survey::of(state, name, &template.service_name));
         FirstClaim { state, template, slot, volume, name, survey, unreported, tried, must_exist }.place()
     }
@@ -281,8 +304,12 @@ impl<'a> Resolver<'a> {
         let uses = |old: &v1::Task, node: NodeId| {
             let is_same =
                 |used: &SlotVolume| if volume.pattern.is_empty() { used.name == volume.name } else { used.pattern == volume.pattern };
+            // Having read a path is no reason to stay, unless the slot still only reads and finds files there.
+            let is_reader = !volume.writable && state.reported_path(&volume.name, node).is_none_or(v1::NodeVolume::has_files);
             let is_usable = |used: &SlotVolume| {
-                used.is_local_on(state, node) && state.volume_copy(&used.name, node).is_none_or(v1::VolumeCopy::is_mountable)
+                (used.writable || is_reader || !is_path(&used.name))
+                    && used.is_local_on(state, node)
+                    && state.volume_copy(&used.name, node).is_none_or(v1::VolumeCopy::is_mountable)
             };
             mounts::of_task(state, old).iter().any(|used| is_same(used) && is_usable(used))
         };

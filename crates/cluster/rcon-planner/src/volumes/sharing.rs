@@ -38,10 +38,7 @@ impl<'a> Sharing<'a> {
         let (mut members, mut names, mut visited) = (vec![first], BTreeSet::new(), 0);
         while let Some((template, slot)) = members.get(visited).copied() {
             for name in local_names(self.state, (template, slot)).into_iter().filter(|name| names.insert(name.clone())) {
-                let users = self.slots.get(&name).map_or(&[][..], Vec::as_slice);
-                // Replicas get a copy on each node, and other services follow them by the number of the slot.
-                let has_replicas = users.iter().any(|(other, number)| other.service_id == template.service_id && *number != slot);
-                for user in users.iter().filter(|(_, number)| !has_replicas || *number == slot) {
+                for user in self.slots.get(&name).into_iter().flatten() {
                     let is_known = members.iter().any(|(other, number)| other.service_id == user.0.service_id && *number == user.1);
                     if !is_known && members.len() < MAX_SLOTS {
                         members.push(*user);

@@ -18,10 +18,6 @@ pub(super) struct Survey {
     pub empty: BTreeSet<NodeId>,
     /// The nodes on which no slot may mount it.
     pub closed: BTreeSet<NodeId>,
-    /// Whether the service uses a copy that was created for it, or for a removed service whose only successor it is.
-    pub is_creator: bool,
-    /// How many slots of the service have one of the copies.
-    pub own_claims: usize,
 }
 
 #[derive(Default)]
@@ -31,9 +27,8 @@ pub(super) struct Candidate {
     pub reset: u64,
     /// Whether a slot of the service has it.
     pub is_own: bool,
-    /// The slots of other services that have claimed it, and whether one of those slots still exists.
+    /// The slots of other services that have claimed it.
     pub foreign_slots: BTreeSet<u64>,
-    pub has_foreign_user: bool,
     /// Those of them whose service was removed.
     pub removed_slots: BTreeSet<u64>,
 }
@@ -54,14 +49,10 @@ impl Survey {
                 if claim.service != service {
                     candidate.foreign_slots.insert(claim.slot);
                     candidate.removed_slots.extend(state.service_by_name(&claim.service).is_none().then_some(claim.slot));
-                    candidate.has_foreign_user |= !state.is_claim_idle(claim);
                 } else if !state.is_claim_idle(claim) {
                     candidate.is_own = true;
-                    survey.own_claims += 1;
                 }
             }
-            let is_inherited = !copy.creator.is_empty() && state.service_by_name(&copy.creator).is_none() && !candidate.has_foreign_user;
-            survey.is_creator |= candidate.is_own && (copy.creator == service || is_inherited);
             survey.copies.insert(node, candidate);
         }
         // A node that has never reported may be the host of an obsolete copy, under a new id.

@@ -1,14 +1,17 @@
 //! What the volumes of tasks mean for their assignment, their replacement and their end.
 
-use rcon_proto::v1::{self, NodeState};
-use rcon_state::State;
-use rcon_types::NodeId;
+use rcon_proto::{
+    binds::is_path,
+    v1::{self, NodeState, TaskState},
+};
+use rcon_state::{Slot, State, migrate::is_outdated};
+use rcon_types::{NodeId, ServiceId};
 
 use super::mounts::{self, SlotVolume};
 
 /// The volumes that go into the assignment of a task to a node.
 pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1::PlannedVolumes> {
-    let template = state.template_of(task).filter(|template| mounts::has_named_volumes(template))?;
+    let template = state.template_of(task).filter(|_| task.slot > 0)?;
     let is_claimed = |volume: &SlotVolume| {
         state.volume_claim(&template.service_name, task.slot, &volume.name).is_some_and(|claim| claim.node().is_some())
     };
@@ -19,16 +22,45 @@ pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1
         declared_external: volume.declared_external,
         may_be_empty: volume.may_be_empty,
         wants_standby: volume.standby.is_some(),
+        target: volume.target,
     };
-    let volumes = || mounts::of_slot(state, template, task.slot, Some(node)).into_iter().map(planned).collect();
-    (task.slot > 0).then(|| v1::PlannedVolumes { volumes: volumes() })
+    // An outdated node would take a path for the name of a volume. The slot's history keeps it there.
+    let is_understood = |volume: &SlotVolume| !is_path(&volume.name) || state.node(node).is_some_and(|node| !is_outdated(state, node));
+    let volumes: Vec<_> = mounts::of_slot(state, template, task.slot, Some(node)).into_iter().filter(is_understood).map(planned).collect();
+    let has_named_volumes = template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
+    (has_named_volumes || !volumes.is_empty()).then_some(v1::PlannedVolumes { volumes })
 }
 
 /// The node that the local volumes of a numbered slot are on.
 pub(crate) fn bound_node(state: &State, template: &v1::Template, slot: u64) -> Option<NodeId> {
-    let volumes = mounts::of_slot(state, template, slot, None);
-    let mut claims = volumes.iter().filter_map(|volume| volume.claim(state, &template.service_name, slot));
-    claims.find_map(|claim| claim.node().filter(|node| state.volume_copy(&claim.name, *node).is_some_and(|copy| !copy.external)))
+    let node_of = |volume: &SlotVolume| match volume.claim(state, &template.service_name, slot) {
+        Some(claim) => claim.node().filter(|node| state.volume_copy(&claim.name, *node).is_some_and(|copy| !copy.external)),
+        None if is_path(&volume.name) && volume.writable => {
+            let mut tasks = state.tasks_of_slot(ServiceId::from_slice(&template.service_id).ok()?, Slot::Number(slot));
+            let (_, last) = tasks.rfind(|(_, task)| task.running_ms != 0)?;
+            last.node().filter(|_| mounts::of_task(state, last).iter().any(|used| used.name == volume.name && used.writable))
+        }
+        None => None,
+    };
+    mounts::of_slot(state, template, slot, None).iter().find_map(node_of)
+}
+
+/// Whether an assigned task lacks an anonymous volume of its slot.
+///
+/// A replacement is prepared while its predecessor runs, so that a bad image stops nothing. The predecessor may change a volume as late as
+/// at its stop signal. Its last status says so, and the replacement, which is held until then, is replaced before it starts.
+pub(crate) fn lacks_anonymous_volume(state: &State, task: &v1::Task) -> bool {
+    let Some(template) = state.template_of(task).filter(|_| task.assigned_ms != 0) else { return false };
+    if task.slot > 0 {
+        let names = || task.volumes.iter().map(|volume| &volume.name).chain(task.changed_volumes().map(|volume| &volume.name));
+        return state.anonymous_claims(template, task.slot).any(|claim| names().all(|name| *name != claim.name));
+    }
+    // A global slot has no claims. Its node chooses the volumes when it prepares the task.
+    let has_ended_since =
+        |old: &v1::Task| old.state().is_finished() && old.status.as_ref().is_some_and(|end| end.time_ms > task.assigned_ms);
+    let service = ServiceId::from_slice(&task.service_id).ok().filter(|_| task.desired_state() == TaskState::Ready);
+    let mut tasks = service.into_iter().flat_map(|service| state.tasks_of_slot(service, Slot::of(task)));
+    tasks.any(|(_, old)| has_ended_since(old) && old.changed_volumes().next().is_some())
 }
 
 /// Whether one of an assigned task's volumes is being moved, or is not the copy of its slot any more.
@@ -43,7 +75,8 @@ pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
 
 /// Whether no task of this template may run in the slot of `old` before that has ended.
 pub(crate) fn excludes(state: &State, old: &v1::Task, template: &v1::Template) -> bool {
-    contended_volumes(state, old, template).iter().any(|volume| holds(state, old, volume))
+    (old.slot == 0 && old.changed_volumes().next().is_some())
+        || contended_volumes(state, old, template).iter().any(|volume| holds(state, old, volume))
 }
 
 /// Whether a global job has something to work on there: the node has each of its volumes that slots of other services use.

@@ -2,14 +2,43 @@
 
 use rcon_planner::volumes::{self, Decision};
 use rcon_proto::{
+    binds::is_path,
     convert::id_bytes,
     v1::{self, VolumeContent, op::Op},
 };
+use rcon_state::migrate;
 use rcon_types::Failure;
 
 use super::{Cluster, log::node_id};
 
 impl Cluster {
+    /// Runs a service whose replicas each have a copy of `data` on the node of their number, as releases up to format 7 placed them.
+    pub fn with_copy_per_replica(nodes: u16, spec: impl Into<v1::ServiceSpec>) -> Self {
+        let (mut cluster, spec, mut edit): (_, v1::ServiceSpec, _) = (Self::new(nodes), spec.into(), v1::EditVolumes::default());
+        for slot in 1..=spec.replicas.unwrap() {
+            let (name, node_id, service) = ("data".to_owned(), id_bytes(node_id(slot.try_into().unwrap())), spec.name.clone());
+            edit.claims.push(v1::VolumeClaim {
+                service: service.clone(),
+                slot,
+                name: name.clone(),
+                node_id: node_id.clone(),
+                ..Default::default()
+            });
+            edit.copies.push(v1::VolumeCopy { name, node_id, hostname: format!("h{slot}"), creator: service, ..Default::default() });
+        }
+        cluster.report_volumes();
+        cluster.carry_out(Decision { edit, answer: () });
+        cluster.create(spec);
+        cluster.run(10);
+        cluster
+    }
+
+    /// Puts something at a path of a node. Nodes with the same `directory_id`, other than 0, see the same directory.
+    pub fn put_path(&mut self, node: u16, path: &str, content: VolumeContent, directory_id: u64) {
+        let found = v1::NodeVolume { name: path.to_owned(), content: content.into(), directory_id, ..Default::default() };
+        self.disks.entry(node).or_default().insert(path.to_owned(), found);
+    }
+
     /// Gives a node a new volume, as `volume create`, `import` or `run` do.
     pub fn put_volume(&mut self, node: u16, name: &str, content: VolumeContent) {
         self.skip(1);
@@ -113,15 +142,26 @@ impl Cluster {
                         volume.set_content(VolumeContent::Data);
                     }
                 }
+                for name in container.task.volumes.iter().map(|volume| volume.name.clone()).filter(|name| is_path(name)) {
+                    disk.entry(name.clone()).or_insert(v1::NodeVolume { name, ..Default::default() }).set_content(VolumeContent::Data);
+                }
             }
             for (name, identity) in self.log.state.unstored_copy_ids(node_id(*node)) {
                 if let Some(volume) = disk.get_mut(name).filter(|volume| volume.created_ms == identity.created_ms) {
                     (volume.copy_id, volume.imported) = (identity.id, false);
                 }
             }
-            let report = v1::ReportVolumesRequest { volumes: disk.values().cloned().collect(), truncated: false };
+            let state = &self.log.state;
+            let knows_paths = state.node(node_id(*node)).is_some_and(|node| !migrate::is_outdated(state, node));
+            let absent = |path: &str| v1::NodeVolume { name: path.to_owned(), content: VolumeContent::Absent.into(), ..Default::default() };
+            let paths =
+                state.bound_paths().into_iter().filter(|_| knows_paths).map(|path| disk.get(path).cloned().unwrap_or_else(|| absent(path)));
+            let named = disk.values().filter(|volume| !is_path(&volume.name)).cloned();
+            let report = v1::ReportVolumesRequest { volumes: named.chain(paths).collect(), truncated: false };
             let update = volumes::inventory_update(&self.log.state, node_id(*node), &report);
             self.log.apply(Vec::from_iter(update.map(Op::UpdateVolumeInventory)));
+            let edit = Some(volumes::claim_used_paths(&self.log.state, node_id(*node)).edit).filter(|edit| !edit.claims.is_empty());
+            self.log.apply(Vec::from_iter(edit.map(Op::EditVolumes)));
         }
     }
 

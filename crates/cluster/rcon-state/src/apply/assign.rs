@@ -30,11 +30,14 @@ impl Transition {
         let Some(devices) = self.free_devices(node, &template) else { return Ok(()) };
         let needs_claims = uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
         let claimant = Claimant { service: &template.service_name, slot: task.slot, node };
-        let volumes = match assign.volumes.as_ref().filter(|_| needs_claims) {
+        let volumes = match assign.volumes.as_ref().filter(|_| needs_claims || (task.slot > 0 && self.state.has_slot_data())) {
             Some(planned) if self.may_claim(claimant, &planned.volumes) => &planned.volumes[..],
             None if !needs_claims => &[],
             _ => return Ok(()),
         };
+        if self.state.anonymous_claims(&template, task.slot).any(|claim| volumes.iter().all(|volume| volume.name != claim.name)) {
+            return Ok(());
+        }
         let assigned = v1::Task { node_id: assign.node_id.clone(), ..task.clone() };
         let endpoints = match self.new_endpoints(&assigned, &template) {
             Ok(endpoints) => endpoints,

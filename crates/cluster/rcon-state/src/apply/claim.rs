@@ -1,6 +1,8 @@
-//! The claims of slots on volumes: an assignment makes them, and they last once a task may have run.
+//! The claims of slots on volumes: an assignment makes them, and they last once a task may have run. A task that changes an anonymous
+//! volume makes one too.
 
 use rcon_proto::{
+    binds::{is_path, is_runtime_path},
     convert,
     v1::{self, TaskState},
 };
@@ -8,6 +10,9 @@ use rcon_types::{NodeId, TaskId, VolumeName};
 
 use super::{Halt, Transition};
 use crate::{Claimed, CopyState};
+
+/// The most anonymous volumes of one task that its slot claims.
+const MAX_ANONYMOUS_VOLUMES: usize = 64;
 
 /// A slot that is about to run on a node.
 #[derive(Clone, Copy)]
@@ -26,7 +31,7 @@ impl Transition {
     fn may_claim_one(&self, Claimant { service, slot, node }: Claimant<'_>, volume: &v1::PlannedVolume) -> bool {
         let (state, name) = (&self.state, &volume.name);
         let (here, reported) = (state.volume_copy(name, node), state.reported_volume(name, node));
-        if name.parse::<VolumeName>().is_err() || here.is_some_and(|copy| state.is_copy_closed(copy)) {
+        if self.check_volume_name(name).is_err() || here.is_some_and(|copy| state.is_copy_closed(copy)) {
             return false;
         }
         let is_external_here = reported.map_or(volume.declared_external, v1::NodeVolume::is_external);
@@ -40,7 +45,7 @@ impl Transition {
             && !is_external_here
             && !reported.is_some_and(|volume| state.may_have_data(volume));
         let is_further_replica =
-            || claim.is_none() && state.volume_copies(name).any(|(_, copy)| copy.is_current() && copy.creator == service);
+            || claim.is_none() && state.volume_copies(name).any(|(_, copy)| copy.is_current() && state.may_copy_again(copy, service));
         !is_new || is_further_replica() || state.foreign_copies(name, service) == volume.foreign_copies
     }
 
@@ -67,7 +72,8 @@ impl Transition {
             }
             return Some(task_volume(&copy, &claim, replicated));
         }
-        let claim = self.dated(v1::VolumeClaim { service: service.to_owned(), slot, name: name.clone(), ..v1::VolumeClaim::default() });
+        let (name_of_claim, target) = (name.clone(), volume.target.clone());
+        let claim = self.dated(v1::VolumeClaim { service: service.to_owned(), slot, name: name_of_claim, target, ..Default::default() });
         let reset = old.as_ref().map_or(0, |old| old.reset);
         let copy = self.state.volume_copy(name, node).filter(|copy| copy.is_current()).cloned().unwrap_or_else(|| {
             self.new_copy(claimant, name, reported.as_ref(), old.as_ref().map_or_else(|| self.awaited_reset(name), |old| old.reset))
@@ -92,6 +98,30 @@ impl Transition {
         self.volumes_mut().write_copy(name, node, Some(copy));
         self.volumes_mut().put_claim(v1::VolumeClaim { node_id, started, reset, pattern, ..claim });
         Some(claimed)
+    }
+
+    /// Gives a task's slot the anonymous volumes that the task has just changed, except where the slot has one already.
+    pub(super) fn claim_changed_volumes(&mut self, task: &v1::Task, changed: Vec<v1::AnonymousVolume>) {
+        let Some(node) = task.node().filter(|_| task.slot > 0 && !changed.is_empty()) else { return };
+        let Some(service) = self.state.template_of(task).map(|template| template.service_name.clone()) else { return };
+        for v1::AnonymousVolume { name, target, .. } in changed.into_iter().take(MAX_ANONYMOUS_VOLUMES) {
+            let is_taken = self.state.volume_copies(&name).next().is_some()
+                || self.state.claims_of_slot(&service, task.slot).any(|claim| claim.target == target);
+            if is_taken || name.parse::<VolumeName>().is_err() || !target.starts_with('/') {
+                continue;
+            }
+            // No label can say that its service empties it.
+            let copy = self.new_copy(Claimant { service: &service, slot: task.slot, node }, &name, None, 0);
+            self.store_copy(self.observed(v1::VolumeCopy { used: true, may_be_empty: true, ..copy }));
+            let (service, node_id) = (service.clone(), task.node_id.clone());
+            let claim =
+                self.dated(v1::VolumeClaim { service, slot: task.slot, name, node_id, started: true, target, ..Default::default() });
+            self.volumes_mut().put_claim(claim);
+        }
+        // A service that was created again under this name may have a task in the slot already.
+        if self.state.service_named(&service).is_some_and(|current| current.id != task.service_id) {
+            self.decide_again([service].into());
+        }
     }
 
     /// The claim with the current epoch, and later than every known claim of its slot, also one from lost history or from another cluster.
@@ -139,7 +169,9 @@ impl Transition {
             let claim = self.state.volume_claim(&service, task.slot, &volume.name).filter(|claim| claim.node() == Some(node)).cloned();
             let Some((claim, copy)) = claim.zip(self.state.volume_copy(&volume.name, node).cloned()) else { continue };
             if !never_started {
-                let confirmed = v1::VolumeCopy { used: true, exists: copy.exists || task.running_ms != 0, ..copy.clone() };
+                // A task also claims paths that it does not bind itself, so only a report shows that a path exists.
+                let exists = copy.exists || (task.running_ms != 0 && !is_path(&copy.name));
+                let confirmed = v1::VolumeCopy { used: true, exists, ..copy.clone() };
                 let confirmed = if self.state.has_copy_ids() { self.observed(confirmed) } else { confirmed };
                 if !claim.started || confirmed != copy {
                     self.volumes_mut().write_copy(&volume.name, node, Some(confirmed));
@@ -196,10 +228,11 @@ impl Transition {
 fn task_volume(copy: &v1::VolumeCopy, claim: &v1::VolumeClaim, replicated: bool) -> v1::TaskVolume {
     v1::TaskVolume {
         name: copy.name.clone(),
-        must_exist: CopyState::of(copy) == CopyState::Current,
+        must_exist: CopyState::of(copy) == CopyState::Current && !is_runtime_path(&copy.name),
         claimed_ms: claim.claimed_ms,
         identity: copy.identity(),
         generation: claim.generation,
         replicated,
+        target: claim.target.clone(),
     }
 }

@@ -1,6 +1,6 @@
 //! Keeps the record of each copy in step with what nodes report: issues its id, and lets it follow a host that has joined again.
 
-use rcon_proto::{convert, v1};
+use rcon_proto::{binds::is_path, convert, v1};
 use rcon_types::NodeId;
 use sha2::{Digest, Sha256};
 
@@ -31,6 +31,8 @@ impl Transition {
                 // An empty directory may still have the id of what was in it.
                 copy.stored_id = if volume.copy_id == copy.id || volume.has_data() { volume.copy_id } else { 0 };
                 copy.had_files |= copy.used && volume.has_files() && !copy.may_be_empty;
+                // A node that has marks for a path knows itself whether that has had files.
+                copy.had_files &= !(is_path(&copy.name) && volume.copy_id != 0 && volume.copy_id == copy.id);
             }
         }
         if copy.id == 0 {

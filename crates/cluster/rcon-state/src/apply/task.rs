@@ -112,8 +112,13 @@ impl Transition {
         }
         status.host_ports.truncate(MAX_SERVICE_PORTS);
         status.host_ports.retain(|port| port.protocol.len() <= "sctp".len() && port.address.len() <= size_of::<u128>());
+        if status.anonymous_volumes.is_empty() {
+            status.anonymous_volumes = old.anonymous_volumes().to_vec();
+        }
         let mut task = v1::Task { status: Some(status), ..old.clone() };
         self.note_withdrawal(old, &mut task);
+        let changed = task.changed_volumes().filter(|new| old.changed_volumes().all(|known| known.name != new.name)).cloned().collect();
+        self.claim_changed_volumes(&task, changed);
         if task.state() == TaskState::Running && task.running_ms == 0 {
             task.running_ms = self.time_ms.max(1);
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
+    binds::{MAX_PATH_BYTES, is_path},
     convert,
     v1::{self, NodeState, VolumeContent},
     volumes::MAX_REPORTED_VOLUMES,
@@ -32,13 +33,21 @@ impl Transition {
         for name in &update.removed {
             self.state.workloads.volumes.write_reported(node, name, None);
             // What is gone after a restore may have been moved, and what is left out of a truncated report may be there.
-            if !update.truncated {
+            if !update.truncated && !(is_path(name) && self.state.has_slot_data()) {
                 self.volume_disappeared(name, node, epoch == self.state.epoch());
             }
         }
         for volume in &update.changed {
-            check_name(&volume.name)?;
+            self.check_volume_name(&volume.name)?;
+            let had_record = self.state.reported_volume(&volume.name, node).is_some_and(|old| old.created_ms != 0);
             self.state.workloads.volumes.write_reported(node, &volume.name, Some(volume.clone()));
+            // A path keeps its entry when its directory, or the node's record of it, is removed.
+            if is_path(&volume.name) && (volume.is_absent() || (had_record && volume.created_ms == 0)) {
+                self.volume_disappeared(&volume.name, node, epoch == self.state.epoch());
+            }
+            if is_path(&volume.name) && volume.is_absent() {
+                continue;
+            }
             self.volume_reported(volume, node);
             let is_later = |used: &&v1::VolumeUse| {
                 self.state.volume_claim(&used.service, used.slot, &volume.name).is_some_and(|claim| used.is_later_than(claim))
@@ -72,7 +81,7 @@ impl Transition {
         }
         let mut services: BTreeSet<String> = edit.claims.iter().chain(&edit.removed_claims).map(|claim| claim.service.clone()).collect();
         for copy in &edit.copies {
-            check_name(&copy.name)?;
+            self.check_volume_name(&copy.name)?;
             let node = convert::id("copy.node_id", &copy.node_id)?;
             // The inventory may have changed since the decision.
             let copy = self.observed(copy.clone());
@@ -80,7 +89,7 @@ impl Transition {
             self.volumes_mut().write_copy(&copy.name.clone(), node, Some(copy));
         }
         for claim in &edit.claims {
-            check_name(&claim.name)?;
+            self.check_volume_name(&claim.name)?;
             let claim = self.dated(claim.clone());
             self.volumes_mut().put_claim(claim);
         }
@@ -88,7 +97,7 @@ impl Transition {
             self.volumes_mut().replications.remove(id);
         }
         for record in &edit.replications {
-            record.volumes.iter().try_for_each(|name| check_name(name))?;
+            record.volumes.iter().try_for_each(|name| self.check_volume_name(name))?;
             let old = self.volumes_mut().replications.insert(record.id, record.clone().into());
             for record in old.as_deref().into_iter().chain([record]) {
                 let Some(node) = record.primary() else { continue };
@@ -163,7 +172,8 @@ impl Transition {
             };
             let uses: Vec<v1::VolumeUse> = volume.uses.iter().filter(is_last).filter(|used| !has_gone_on(used)).cloned().collect();
             let has_no_copy = !state.volume_copies(name).any(|(_, copy)| copy.is_current());
-            if !uses.is_empty() || (has_no_copy && mounted.contains(name) && state.claims_on(name, None).next().is_none()) {
+            let is_mounted = mounted.contains(name) || state.path_writers(name).next().is_some();
+            if !uses.is_empty() || (has_no_copy && is_mounted && state.claims_on(name, None).next().is_none()) {
                 wanted.push((volume.clone(), uses));
             }
         }
@@ -237,8 +247,11 @@ impl Transition {
             self.state.service_by_name(&name).into_iter().for_each(|id| self.pins_changed(id));
         }
     }
-}
 
-fn check_name(name: &str) -> Result<(), Refusal> {
-    name.parse::<VolumeName>().map(drop).map_err(|error| Refusal::invalid(error.to_string()))
+    pub(super) fn check_volume_name(&self, name: &str) -> Result<(), Refusal> {
+        if self.state.has_slot_data() && is_path(name) && name.len() <= MAX_PATH_BYTES {
+            return Ok(());
+        }
+        name.parse::<VolumeName>().map(drop).map_err(|error| Refusal::invalid(error.to_string()))
+    }
 }

@@ -4,6 +4,7 @@
 //! admitted entry has no field and no effect that the state's format lacks.
 
 use rcon_proto::{
+    binds::is_path,
     format::CURRENT,
     v1::{self, op::Op},
 };
@@ -47,9 +48,21 @@ pub fn restrict(state: &State, txn: &mut v1::Txn) {
 /// Before the migration, drops from a node's report what the previous format lacks. The node repeats its report until the state has it all.
 /// No task has to answer meanwhile, since none is known to have answered.
 pub fn restrict_status(state: &State, status: &mut v1::TaskStatus) {
-    if let Some(ports) = status.listening.as_mut().filter(|_| !is_current(state)) {
+    if is_current(state) {
+        return;
+    }
+    status.anonymous_volumes.clear();
+    if let Some(ports) = &mut status.listening {
         ports.answering.clear();
         ports.silent.clear();
+    }
+}
+
+/// Before the migration, drops from a node's report of its volumes what the previous format lacks.
+pub fn restrict_volumes(state: &State, report: &mut v1::ReportVolumesRequest) {
+    if !is_current(state) {
+        report.volumes.retain(|volume| !is_path(&volume.name));
+        report.volumes.iter_mut().for_each(|volume| (volume.directory_id, volume.equals_seed) = (0, false));
     }
 }
 
@@ -71,7 +84,6 @@ fn keeps_running(state: &State, op: &Op, has_certificate: bool) -> bool {
         | Op::UseToken(_)
         | Op::SetServiceStatus(_)
         | Op::CreateTask(_)
-        | Op::AssignTask(_)
         | Op::SetDesiredState(_)
         | Op::ReleaseTask(_)
         | Op::ReportTask(_)
@@ -80,6 +92,10 @@ fn keeps_running(state: &State, op: &Op, has_certificate: bool) -> bool {
         | Op::PutCertificate(_)
         | Op::RemoveCertificate(_)
         | Op::PutAcmeAccount(_) => true,
+        Op::AssignTask(assign) => {
+            let mut volumes = assign.volumes.iter().flat_map(|planned| &planned.volumes);
+            assign.primary_task_ids.is_empty() && volumes.all(|volume| volume.target.is_empty() && !is_path(&volume.name))
+        }
         Op::PutCluster(new) => state.cluster().is_some_and(|old| is_migration_or_epoch(old, new) || is_maintenance(old, new)),
         Op::UpdateService(update) => update.change() == v1::ServiceChange::AutomaticRollback && update.spec.is_none(),
         // The chain and the key of a certificate are a secret.

@@ -23,7 +23,7 @@ pub(crate) use self::rules::Rule;
 use self::rules::format_of;
 pub use self::{
     claims::{has_claims, replace_pins},
-    gate::{admits, restrict, restrict_status},
+    gate::{admits, restrict, restrict_status, restrict_volumes},
     nodes::{check_join, check_session, is_outdated, managers_left},
 };
 use crate::{

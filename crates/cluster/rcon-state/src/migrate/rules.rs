@@ -87,6 +87,17 @@ impl State {
         self.follows(Rule::CopyIds)
     }
 
+    /// Whether slots claim bound directories and anonymous volumes.
+    #[must_use]
+    pub fn has_slot_data(&self) -> bool {
+        self.follows(Rule::SlotData)
+    }
+
+    /// In earlier formats, the further replicas of the service for which a copy was created get copies of their own.
+    pub(crate) fn may_copy_again(&self, copy: &v1::VolumeCopy, service: &str) -> bool {
+        !self.has_slot_data() && copy.creator == service
+    }
+
     pub(crate) fn stores_copy_ids(&self, node: NodeId) -> bool {
         self.node(node).is_some_and(|node| Rule::CopyIds.is_known_to(node))
     }

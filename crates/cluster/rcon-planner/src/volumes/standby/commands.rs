@@ -195,7 +195,9 @@ impl<'a> Standbys<'a> {
                 continue;
             }
             let refuse = |why: &str| Err(refusal(format!("volume `{name}` cannot get a standby: {why}"), LIST));
-            if !state.volume_copy(&name, node).is_some_and(|copy| copy.used && copy.is_mountable() && !is_unavailable(state, copy)) {
+            if rcon_proto::binds::is_path(&name) {
+                return refuse("it is a directory of its host");
+            } else if !state.volume_copy(&name, node).is_some_and(|copy| copy.used && copy.is_mountable() && !is_unavailable(state, copy)) {
                 return refuse("it is missing, being moved, or has not been used yet");
             } else if state.reported_volume(&name, node).is_some_and(|volume| volume.settings != 0) {
                 return refuse("it has a driver or driver options");
@@ -209,7 +211,7 @@ impl<'a> Standbys<'a> {
             for claim in state.claims_on(&name, Some(node)) {
                 let Some(template) = mounts::current_template(state, &claim.service) else { continue };
                 let mut written = mounts::of_slot(state, template, claim.slot, Some(node));
-                written.retain(|volume| volume.writable && !volume.declared_external);
+                written.retain(mounts::SlotVolume::is_for_standby);
                 if written.iter().any(|volume| volume.name == name) {
                     open.extend(written.into_iter().map(|volume| volume.name));
                 }

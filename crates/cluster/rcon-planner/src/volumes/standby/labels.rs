@@ -79,7 +79,7 @@ fn blocked_services(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
     let wanted: Vec<String> = volumes(&own).into_iter().filter(|volume| volume.standby.is_some()).map(|volume| volume.name).collect();
     let warning = |template: &v1::Template| {
         let mut written = volumes(template);
-        written.retain(|volume| volume.writable && !volume.declared_external && volume.standby.is_none());
+        written.retain(|volume| volume.is_for_standby() && volume.standby.is_none());
         written.iter().filter(|volume| template.service_name == spec.name || wanted.contains(&volume.name)).find_map(|volume| {
             let images = state.replications().filter(|record| record.primary().is_some()).map(|record| &record.volumes).chain([&wanted]);
             let image: Vec<&String> = images.filter(|names| names.contains(&volume.name)).flatten().collect();

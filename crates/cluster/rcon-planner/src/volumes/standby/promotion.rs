@@ -211,8 +211,9 @@ impl Standbys<'_> {
             let (slot, name, target) = (claim.slot_name(), &claim.name, host(self.state, record, Some(node)));
             slots.retain(|other| *other != slot);
             warnings.push(format!(
-                "slot {slot} also needs volume `{name}`, which does not go with `{}`: run `rconctl volume move {name} {target}`",
-                first_volume(record)
+                "slot {slot} also needs volume `{name}`, which does not go with `{}`: {}",
+                first_volume(record),
+                commands::relocation(name, &target)
             ));
         }
         let replication = Some(self.view(record));

@@ -21,7 +21,7 @@ pub(in crate::volumes) fn check_slot(state: &State, volumes: &[SlotVolume], node
         let name = &volume.name;
         let is_apart = |other: &&SlotVolume| {
             let is_joining = volume.standby.and(other.standby).is_some() && state.replication_of(&other.name, node).is_none();
-            volume.writable && other.writable && !other.declared_external && !record.volumes.contains(&other.name) && !is_joining
+            volume.writable && other.is_for_standby() && !record.volumes.contains(&other.name) && !is_joining
         };
         let why = match (record.phase(), volumes.iter().find(is_apart)) {
             _ if state.is_replication_unconfirmed(record) => format!("{UNCONFIRMED}; {}", unconfirmed_remedy(state, record)),

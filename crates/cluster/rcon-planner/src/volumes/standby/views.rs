@@ -161,7 +161,7 @@ impl Standbys<'_> {
             (Err(why), _) => (format!("node {standby} cannot take it: {why}"), remedy),
             (_, Some(claim)) => (
                 format!("slot {} also needs volume `{}`", claim.slot_name(), claim.name),
-                format!("run `rconctl volume move {name} {standby}`, then `rconctl volume move {} {standby}`", claim.name),
+                format!("run `rconctl volume move {name} {standby}`, then {}", crate::volumes::commands::relocation(&claim.name, &standby)),
             ),
             _ if record.failure.is_empty() => return None,
             _ => (record.failure.clone(), remedy),

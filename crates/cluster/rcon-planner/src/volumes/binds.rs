@@ -1,0 +1,113 @@
+//! Which paths that a slot binds are its data, and which nodes suit the others.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use rcon_proto::{
+    binds::is_runtime_path,
+    convert::id_bytes,
+    v1::{self, VolumeContent},
+};
+use rcon_state::State;
+use rcon_types::{NodeId, ServiceId};
+
+use super::{
+    commands::{Decision, current_copies, record},
+    mounts::SlotVolume,
+};
+use crate::constraint;
+
+/// The most claims that follow one report. A slot beyond them gets its claim with its next task.
+const MAX_NEW_CLAIMS: usize = 256;
+
+/// The tracked binds of a numbered slot, with their paths.
+pub(super) fn tracked<'a>(
+    state: &State,
+    template: &'a v1::Template,
+    slot: u64,
+) -> impl Iterator<Item = (String, &'a v1::Mount, &'a v1::BindMount)> + use<'a> {
+    let task = template.task.as_ref().filter(|_| slot > 0 && state.has_slot_data() && !template.mode().is_global());
+    let binds = task.into_iter().flat_map(v1::TaskSpec::binds);
+    binds.filter_map(move |(mount, bind)| Some((bind.path_in_slot(&template.service_name, slot)?, mount, bind)))
+}
+
+/// The directories that tie a slot to a node.
+pub(super) fn data(state: &State, template: &v1::Template, slot: u64) -> Vec<SlotVolume> {
+    let mut paths: BTreeMap<String, bool> = BTreeMap::new();
+    for (own, mount, _) in tracked(state, template, slot) {
+        for path in nested(state, template, &own).into_iter().chain([own]) {
+            *paths.entry(path).or_default() |= !mount.read_only;
+        }
+    }
+    // What other nodes have at the path does not part a slot from the directory that it has used.
+    let is_data =
+        |(path, writable): &(String, bool)| match state.volume_claim(&template.service_name, slot, path).and_then(v1::VolumeClaim::node) {
+            Some(node) => state.reported_volume(path, node).is_none_or(is_local_directory),
+            None => {
+                (*writable || state.path_writers(path).next().is_some() || current_copies(state, path).next().is_some())
+                    && state.reported_volumes(path).all(|(_, there)| is_local_directory(there))
+            }
+        };
+    // Applications empty their directories. A node tells that from an unmounted disk, but only once it has marks for the path.
+    let volume = |(name, writable): (String, bool)| {
+        let claimed = state.volume_claim(&template.service_name, slot, &name).and_then(|claim| state.volume_copy(&name, claim.node()?));
+        SlotVolume { may_be_empty: claimed.is_none_or(|copy| !copy.had_files), name, writable, is_bind: true, ..SlotVolume::default() }
+    };
+    paths.into_iter().filter(is_data).map(volume).collect()
+}
+
+/// The nodes that suit a bind which ties nothing, unless all do.
+///
+/// Where some nodes mount a file server, the others have at most its mount point, unless one is that server.
+pub(super) fn suiting_nodes(state: &State, template: &v1::Template, path: &str, make_missing: bool) -> Option<BTreeSet<NodeId>> {
+    let is_eligible = |node: &NodeId| state.node(*node).is_some_and(|node| constraint::satisfied(template.task.as_ref(), node));
+    let external: Vec<NodeId> = state.reported_volumes(path).filter(|(_, there)| there.is_external()).map(|(node, _)| node).collect();
+    let needs_external = external.iter().any(is_eligible);
+    let suits = |there: &v1::NodeVolume| {
+        if external.is_empty() { !there.is_absent() } else { there.is_external() || (!needs_external && there.has_files()) }
+    };
+    // Any node can make an empty directory.
+    state.reported_volumes(path).find(|(_, there)| !make_missing || there.has_files() || !is_local_directory(there))?;
+    let nodes: BTreeSet<NodeId> = state.nodes().map(|(id, _)| id).filter(|id| state.reported_path(path, *id).is_none_or(suits)).collect();
+    (nodes.len() < state.node_count()).then_some(nodes)
+}
+
+/// Claims for the directories that the tasks of a node write to without one, as those from before an upgrade do.
+#[must_use]
+pub fn claim_used_paths(state: &State, node: NodeId) -> Decision<()> {
+    let mut edit = v1::EditVolumes::default();
+    for (_, task) in state.tasks_of_node(node).filter(|(_, task)| task.is_active() && !task.is_meant_to_stop()) {
+        let Some(template) = state.template_of(task) else { continue };
+        for (name, ..) in tracked(state, template, task.slot).filter(|(_, mount, _)| !mount.read_only) {
+            let (service, slot, copy) = (template.service_name.clone(), task.slot, state.volume_copy(&name, node));
+            let is_open = state.volume_claim(&service, slot, &name).is_none() && copy.is_none_or(v1::VolumeCopy::is_mountable);
+            if is_open && state.reported_volume(&name, node).is_some_and(is_local_directory) && edit.claims.len() < MAX_NEW_CLAIMS {
+                let copy = copy.cloned().unwrap_or_else(|| record(state, &name, node));
+                edit.copies.push(v1::VolumeCopy { used: true, may_be_empty: copy.may_be_empty || is_runtime_path(&name), ..copy });
+                edit.claims.push(v1::VolumeClaim { service, slot, name, node_id: id_bytes(node), started: true, ..Default::default() });
+            }
+        }
+    }
+    Decision { edit, answer: () }
+}
+
+pub(super) fn is_local_directory(reported: &v1::NodeVolume) -> bool {
+    !matches!(reported.content(), VolumeContent::External | VolumeContent::NoDirectory)
+}
+
+/// The paths above and below one to which the services of the template's stack write. Those of single slots are left out, as they are on
+/// several nodes.
+fn nested(state: &State, template: &v1::Template, path: &str) -> Vec<String> {
+    let Some(stack) = state.spec_named(&template.service_name).and_then(v1::ServiceSpec::stack) else { return Vec::new() };
+    let is_of_stack = |other: &str, service: ServiceId| {
+        let spec = state.service(service).and_then(|service| service.spec.as_ref()).filter(|spec| spec.stack() == Some(stack));
+        let mut binds = spec.into_iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::binds);
+        binds.any(|(_, bind)| Path::new(&bind.source) == Path::new(other))
+    };
+    let parents = Path::new(path).ancestors().skip(1).filter_map(Path::to_str);
+    let above = parents.filter(|parent| state.path_writers(parent).any(|service| is_of_stack(parent, service))).map(str::to_owned);
+    let below = state.written_paths_below(path).filter(|(other, service)| is_of_stack(other, *service));
+    above.chain(below.map(|(other, _)| other.to_owned())).collect()
+}
