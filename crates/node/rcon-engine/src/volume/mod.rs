@@ -19,6 +19,7 @@ mod record;
 mod references;
 mod size;
 pub(crate) mod staging;
+pub(crate) mod stamp;
 mod subpath;
 mod table;
 pub(crate) mod uses;
