@@ -73,8 +73,8 @@ pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
 pub use engine::migrate;
 pub use engine::{
-    CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, KeptFiles, PrunedVolumes, ReadFiles,
-    RemovalCondition, WaitCondition, directory_bytes, remove_directory,
+    AnonymousVolume, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, KeptFiles, PrunedVolumes,
+    ReadFiles, RemovalCondition, WaitCondition, directory_bytes, remove_directory,
 };
 pub use error::EngineError;
 pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
@@ -104,4 +104,7 @@ pub use signal::{parse_signal, signal_name};
 pub use step::{StepLimits, StepMount, StepMountSource, StepRequest};
 pub use stream::{InputFrame, IoSession, LogEntry, LogStream, OutputFrame, StreamKind};
 pub use usage::Usage;
-pub use volume::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary, VolumeUse, volume_drivers};
+pub use volume::{
+    PathContent, PathReader, VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary, VolumeUse, labels as volume_labels,
+    volume_drivers,
+};

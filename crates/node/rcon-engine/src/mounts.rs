@@ -1,6 +1,6 @@
 //! What a container will have mounted, from what was asked, inherited, and declared by its image. Pure.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use rcon_types::{
     Mount, MountError, MountSource, VolumeName,
@@ -9,7 +9,13 @@ use rcon_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{error::EngineError, volume::VolumeRequest};
+use crate::{
+    error::EngineError,
+    volume::{
+        VolumeRequest,
+        labels::{SEED_IMAGE, WAS_ANONYMOUS},
+    },
+};
 
 /// A mount of a container; its volume has a name by now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +72,8 @@ pub(crate) struct MountWishes<'image> {
     pub(crate) inherited: Vec<MountPoint>,
     /// `VOLUME`s of the image.
     pub(crate) image_volumes: &'image [String],
+    /// The container is a task's.
+    pub(crate) is_task: bool,
 }
 
 /// What a container will have mounted, and what that needs.
@@ -78,16 +86,30 @@ pub(crate) struct MountPlan {
     pub(crate) anonymous: Vec<VolumeRequest>,
     /// Targets whose volume takes the image's content if it is empty.
     pub(crate) fill: Vec<String>,
+    /// By target: the image whose only layer it takes instead.
+    pub(crate) seeds: BTreeMap<String, String>,
 }
 
 impl MountWishes<'_> {
     /// Docker's order: what is asked for goes over what is inherited, and the image's volumes go where nothing else is.
+    ///
+    /// A task gets none inside a named volume that it can write to, where it would hide the data. Seeded files are a project's sources,
+    /// so a directory such as `node_modules` gets its volume inside those.
     pub(crate) fn plan(self, mut fresh_name: impl FnMut() -> Result<VolumeName, EngineError>) -> Result<MountPlan, EngineError> {
         let mut plan = MountPlan::default();
         let mut points: BTreeMap<String, MountPoint> = self.inherited.into_iter().map(|point| (point.target.clone(), point)).collect();
         rcon_oci::rules::check_mount_targets(self.asked.iter().map(|mount| mount.target.as_str()))?;
+        let mut covering = Vec::new();
         for Mount { target, read_only, source } in self.asked {
             let source = match source {
+                MountSource::Volume(mut volume) if self.is_task => {
+                    let (seed, was_anonymous) = (volume.labels.remove(SEED_IMAGE), volume.labels.remove(WAS_ANONYMOUS).is_some());
+                    if volume.name.is_some() && !read_only && !was_anonymous && seed.is_none() {
+                        covering.push(target.clone());
+                    }
+                    plan.seeds.extend(seed.map(|image| (target.clone(), image)));
+                    plan.volume(&target, volume, &mut fresh_name)?
+                }
                 MountSource::Volume(volume) => plan.volume(&target, volume, &mut fresh_name)?,
                 MountSource::Bind(bind) => MountPointSource::Bind(bind),
                 MountSource::Tmpfs(tmpfs) => MountPointSource::Tmpfs(tmpfs),
@@ -98,7 +120,8 @@ impl MountWishes<'_> {
             // Docker mounts a relative path below the root. One with a colon is a mistyped `-v`, whose data would be in an anonymous volume.
             let path = if declared.starts_with('/') || declared.contains(':') { declared.clone() } else { format!("/{declared}") };
             let target = clean_target(&path).map_err(|error: MountError| invalid(format!("the image's volume: {error}")))?;
-            if !points.contains_key(&target) {
+            let nearest = points.keys().rfind(|above| Path::new(&target).starts_with(above));
+            if !nearest.is_some_and(|above| *above == target || covering.contains(above)) {
                 let source = plan.volume(&target, VolumeMount::default(), &mut fresh_name)?;
                 points.insert(target.clone(), MountPoint { target, read_only: false, source, api_socket: None, covered_run_dir: None });
             }
@@ -117,7 +140,7 @@ impl MountPlan {
     ) -> Result<MountPointSource, EngineError> {
         let VolumeMount { name, no_copy, subpath, driver, options, labels } = volume;
         // A new anonymous volume has no subdirectory to fill.
-        if !no_copy && (subpath.is_empty() || name.is_some()) {
+        if self.seeds.contains_key(target) || (!no_copy && (subpath.is_empty() || name.is_some())) {
             self.fill.push(target.to_owned());
         }
         let (needed, name) = match name {
@@ -153,7 +176,7 @@ mod tests {
         let asked = asked.iter().map(|text| Mount::from_volume_flag(text).unwrap()).collect();
         let image_volumes: Vec<String> = image_volumes.iter().map(|&path| path.to_owned()).collect();
         let mut next = 0;
-        MountWishes { asked, inherited, image_volumes: &image_volumes }.plan(|| {
+        MountWishes { asked, inherited, image_volumes: &image_volumes, is_task: false }.plan(|| {
             next += 1;
             Ok(format!("anonymous{next}").parse().unwrap())
         })
@@ -172,6 +195,29 @@ mod tests {
         let names = |requests: &[VolumeRequest]| requests.iter().map(|r| r.name.as_ref().unwrap().to_string()).collect::<Vec<_>>();
         assert_eq!((names(&plan.named), names(&plan.anonymous)), (vec!["own".into()], vec!["anonymous1".into(), "anonymous2".into()]));
         assert_eq!(plan.fill, ["/b", "/c", "/d"], "inherited volumes are as they are");
+    }
+
+    #[test]
+    fn a_task_gets_no_anonymous_volume_inside_a_named_one_that_it_writes_to() {
+        for (asked, label, expected) in [
+            (&["data:/db"][..], None, false),
+            (&["data:/db", "other:/db/a-b"], None, false),
+            (&["data:/d"], None, true),
+            (&["data:/db:ro"], None, true),
+            (&["/host:/db"], None, true),
+            (&["data:/db", "/host:/db/a"], None, true),
+            (&["data:/db"], Some(SEED_IMAGE), true),
+            (&["data:/db"], Some(WAS_ANONYMOUS), true),
+        ] {
+            let mut mounts: Vec<Mount> = asked.iter().map(|text| Mount::from_volume_flag(text).unwrap()).collect();
+            if let MountSource::Volume(volume) = &mut mounts[0].source {
+                volume.labels.extend(label.map(|label| (label.to_owned(), "image".to_owned())));
+            }
+            let wishes = MountWishes { asked: mounts, inherited: Vec::new(), image_volumes: &["/db/a/rows".to_owned()], is_task: true };
+            let plan = wishes.plan(|| Ok("anonymous".parse().unwrap())).unwrap();
+            assert_eq!(!plan.anonymous.is_empty(), expected, "{asked:?} {label:?}");
+            assert!(plan.named.iter().all(|volume| volume.labels.is_empty()));
+        }
     }
 
     #[test]

@@ -1,11 +1,14 @@
-//! Keeps the managers informed of this node's named volumes, so that tasks are placed where their data is.
+//! Keeps the managers informed of this node's named volumes and of the paths that services bind, so that tasks are placed where their data is.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rcon_engine::{Engine, Event, EventKind, VolumeContent, VolumeSummary, VolumeUse};
+use futures::future::join_all;
+use rcon_engine::{Engine, Event, EventKind, MountPointSource, PathContent, PathReader, VolumeContent, VolumeSummary, VolumeUse};
 use rcon_proto::{
-    Bytes, v1,
-    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, settings_hash},
+    Bytes,
+    binds::is_path,
+    v1,
+    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, local_name, settings_hash},
 };
 use rcon_session::ledger::{Ledger, Validity};
 use rcon_types::{Backoff, Failure, FailureKind};
@@ -20,6 +23,9 @@ use crate::limits::{VOLUME_REPORT_RESYNC, VOLUME_REPORT_RETRY, VOLUME_REPORT_WAI
 
 /// The slot of a use without a claim. Only the node reads such a use.
 pub const NO_CLAIM: u64 = 0;
+
+/// The bound paths that are read at a time, each in a thread.
+const PATH_READERS: usize = 32;
 
 /// Reports the volumes. Clones share one loop, [`VolumeInventory::run`].
 #[derive(Clone)]
@@ -41,6 +47,9 @@ struct Stored {
     answered: u64,
     at: Instant,
 }
+
+/// The paths that the managers have last asked for.
+type BoundPaths = BTreeMap<String, PathReader>;
 
 /// This node's id and the cluster's epoch. When either changes, the managers lack the last report.
 type Recipient = (Bytes, u64);
@@ -65,12 +74,13 @@ impl VolumeInventory {
         let (mut requests, mut sets, mut validity) = (self.requested.subscribe(), self.ledger.watch(), self.ledger.validity());
         let (mut containers, mut volumes) = (self.engine.events(), self.engine.volume_events());
         let (mut stored, mut failures, mut asked) = (None, 0_u32, self.ledger.volume_report_requests());
+        let mut paths = BoundPaths::new();
         loop {
             let (ticket, recipient) = (*requests.borrow_and_update(), recipient(&sets.borrow_and_update()));
             (containers, volumes) = (containers.resubscribe(), volumes.resubscribe());
             let is_confirmed = *validity.borrow_and_update() == Validity::Confirmed;
             let times_asked = *asked.borrow_and_update();
-            let reported = if is_confirmed { self.report(&mut stored, &recipient, times_asked).await } else { Ok(()) };
+            let reported = if is_confirmed { self.report(&mut stored, &mut paths, &recipient, times_asked).await } else { Ok(()) };
             self.served.send_replace(if reported.is_ok() { ticket } else { u64::MAX });
             let wait = match reported {
                 Ok(()) => {
@@ -102,16 +112,25 @@ impl VolumeInventory {
         }
     }
 
-    /// Sends the volumes, stores the ids in the answer, and confirms those with a second report.
-    async fn report(&self, stored: &mut Option<Stored>, recipient: &Recipient, times_asked: u64) -> Result<(), Failure> {
+    /// Sends the volumes, stores the ids in the answer, and confirms those with a second report, which also has any new paths.
+    async fn report(
+        &self,
+        stored: &mut Option<Stored>,
+        paths: &mut BoundPaths,
+        recipient: &Recipient,
+        times_asked: u64,
+    ) -> Result<(), Failure> {
         let mut previous = BTreeMap::new();
         loop {
-            let identities = self.send(stored, recipient, times_asked).await?;
-            if identities.is_empty() || identities == previous {
+            let Some(answer) = self.send(stored, paths, recipient, times_asked).await? else { return Ok(()) };
+            let (identities, mut known) = (answer.identities, std::mem::take(paths));
+            let has_new_path = answer.bound_paths.iter().any(|path| !known.contains_key(path));
+            paths.extend(answer.bound_paths.into_iter().map(|path| known.remove_entry(&path).unwrap_or((path, PathReader::default()))));
+            if !has_new_path && (identities.is_empty() || identities == previous) {
                 return Ok(());
             }
             for (name, copy) in &identities {
-                if let Err(error) = self.engine.set_volume_copy_id(name, copy.id, Some(copy.created_ms)).await {
+                if let Err(error) = self.engine.set_volume_copy_id(&local_name(name), copy.id, Some(copy.created_ms)).await {
                     warn!(volume = name, error = %error.failure(), "could not store the id of a volume");
                 }
             }
@@ -119,14 +138,20 @@ impl VolumeInventory {
         }
     }
 
-    /// Sends the volumes unless the managers have them and have not asked again. Returns the ids that they have issued.
+    /// Sends the volumes unless the managers have them and have not asked again. Returns their answer.
     async fn send(
         &self,
         stored: &mut Option<Stored>,
+        paths: &BoundPaths,
         recipient: &Recipient,
         times_asked: u64,
-    ) -> Result<BTreeMap<String, v1::CopyIdentity>, Failure> {
-        let report = to_wire(self.engine.volume_inventory().await?);
+    ) -> Result<Option<v1::ReportVolumesResponse>, Failure> {
+        let mut seen = Vec::new();
+        for batch in Vec::from_iter(paths).chunks(PATH_READERS) {
+            let read = join_all(batch.iter().map(|(path, reader)| reader.read(path)).collect::<Vec<_>>()).await;
+            seen.extend(batch.iter().map(|(path, _)| (*path).clone()).zip(read));
+        }
+        let report = to_wire(with_paths(self.engine.volume_inventory().await?, seen));
         let is_known = |stored: &Stored| {
             stored.report == report
                 && stored.recipient == *recipient
@@ -134,7 +159,7 @@ impl VolumeInventory {
                 && stored.at.elapsed() < VOLUME_REPORT_RESYNC
         };
         if stored.as_ref().is_some_and(is_known) {
-            return Ok(BTreeMap::new());
+            return Ok(None);
         }
         // A report that fails may be stored all the same.
         let was_truncated = stored.take().is_some_and(|stored| stored.report.truncated);
@@ -142,15 +167,15 @@ impl VolumeInventory {
         let send = view
             .link
             .ask("to record the volumes", report.clone(), |mut manager, request| async move { manager.report_volumes(request).await });
-        let v1::ReportVolumesResponse { epoch, identities } = send.await?;
+        let answer: v1::ReportVolumesResponse = send.await?;
         if report.truncated && !was_truncated {
             warn!(
                 limit = MAX_REPORTED_VOLUMES,
                 "this host has more named volumes than it can report; services will not find the oldest ones"
             );
         }
-        *stored = Some(Stored { report, recipient: (recipient.0.clone(), epoch), answered: times_asked, at: Instant::now() });
-        Ok(identities)
+        *stored = Some(Stored { report, recipient: (recipient.0.clone(), answer.epoch), answered: times_asked, at: Instant::now() });
+        Ok(Some(answer))
     }
 }
 
@@ -161,13 +186,18 @@ fn recipient(set: &v1::Assignments) -> Recipient {
 fn may_change_volumes(event: &Result<Event, RecvError>) -> bool {
     let Ok(event) = event else { return true };
     matches!(event.kind, EventKind::Created | EventKind::Started | EventKind::Exited(_) | EventKind::Removed)
-        && event.record.mounts.iter().any(|point| point.volume().is_some())
+        && event.record.mounts.iter().any(|point| {
+            point.volume().is_some() || (event.record.id.task().is_some() && matches!(point.source, MountPointSource::Bind(_)))
+        })
 }
 
-/// A volume as it is reported.
+/// A volume as it is reported. One that has the marks of a bound path stands for that path.
 pub fn node_volume(summary: VolumeSummary) -> v1::NodeVolume {
-    let VolumeSummary { name, record, content, uses, copy_id, imported, .. } = summary;
+    let VolumeSummary { name, record, content, uses, copy_id, imported, is_gone, had_files, equals_seed, .. } = summary;
+    let device = record.as_ref().and_then(|record| record.options.get("device"));
+    let path = device.filter(|path| is_path(path) && local_name(path) == name.as_str()).cloned();
     let content = match content {
+        VolumeContent::Lost if path.is_some() && is_gone && !had_files => v1::VolumeContent::Absent,
         VolumeContent::Empty => v1::VolumeContent::Empty,
         VolumeContent::Data => v1::VolumeContent::Data,
         VolumeContent::InUse => v1::VolumeContent::InUse,
@@ -182,15 +212,36 @@ pub fn node_volume(summary: VolumeSummary) -> v1::NodeVolume {
         v1::VolumeUse { service, slot, claimed_ms, generation }
     };
     let (uses, copy_id) = (uses.into_iter().filter(|used| used.slot != NO_CLAIM).map(used).collect(), copy_id.unwrap_or(0));
-    v1::NodeVolume { name: name.to_string(), created_ms, content: content.into(), settings, uses, copy_id, imported }
+    let (name, settings) = path.map_or_else(|| (name.to_string(), settings), |path| (path, 0));
+    v1::NodeVolume { name, created_ms, content: content.into(), settings, uses, copy_id, imported, directory_id: 0, equals_seed }
 }
 
-/// The report, with the newest volumes if there are too many.
-fn to_wire(summaries: Vec<VolumeSummary>) -> v1::ReportVolumesRequest {
-    let mut volumes: Vec<v1::NodeVolume> = summaries.into_iter().map(node_volume).collect();
+/// The volumes, and an entry for each path that was read. The marks of a path say more than its directory.
+fn with_paths(summaries: Vec<VolumeSummary>, paths: Vec<(String, (PathContent, u64))>) -> Vec<v1::NodeVolume> {
+    let mut volumes: BTreeMap<String, v1::NodeVolume> =
+        summaries.into_iter().map(node_volume).map(|volume| (volume.name.clone(), volume)).collect();
+    for (name, (seen, directory_id)) in paths {
+        let content = match seen {
+            PathContent::Absent => v1::VolumeContent::Absent,
+            PathContent::NoDirectory => v1::VolumeContent::NoDirectory,
+            PathContent::External => v1::VolumeContent::External,
+            PathContent::Empty => v1::VolumeContent::Empty,
+            PathContent::Data => v1::VolumeContent::Data,
+        };
+        let volume = volumes.entry(name.clone()).or_insert(v1::NodeVolume { name, content: content.into(), ..Default::default() });
+        volume.directory_id = directory_id;
+        if seen == PathContent::NoDirectory {
+            volume.content = content.into();
+        }
+    }
+    volumes.into_values().collect()
+}
+
+/// The report, with the paths and the newest volumes if there are too many.
+fn to_wire(mut volumes: Vec<v1::NodeVolume>) -> v1::ReportVolumesRequest {
     let truncated = volumes.len() > MAX_REPORTED_VOLUMES;
     if truncated {
-        volumes.sort_by_key(|volume| std::cmp::Reverse(volume.created_ms));
+        volumes.sort_by_key(|volume| std::cmp::Reverse((is_path(&volume.name), volume.created_ms)));
         volumes.truncate(MAX_REPORTED_VOLUMES);
     }
     if volumes.iter().map(|volume| volume.uses.len()).sum::<usize>() > MAX_REPORTED_USES {
@@ -198,4 +249,38 @@ fn to_wire(summaries: Vec<VolumeSummary>) -> v1::ReportVolumesRequest {
         volumes.iter_mut().for_each(|volume| volume.uses.truncate(each));
     }
     v1::ReportVolumesRequest { volumes, truncated }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_engine::VolumeRecord;
+
+    use super::*;
+
+    /// The marks of a path whose directory is gone.
+    fn gone(path: &str, had_files: bool) -> VolumeSummary {
+        let (name, options) = (local_name(path).parse().unwrap(), [("device".to_owned(), path.to_owned())].into());
+        let record = VolumeRecord { name, driver: "local".into(), options, labels: BTreeMap::new(), anonymous: false, created_ms: 5 };
+        VolumeSummary {
+            name: record.name.clone(),
+            record: Some(record),
+            content: VolumeContent::Lost,
+            uses: Vec::new(),
+            copy_id: Some(7),
+            imported: false,
+            missing_mount: None,
+            is_gone: true,
+            had_files,
+            equals_seed: false,
+        }
+    }
+
+    #[test]
+    fn a_path_has_one_entry_and_is_lost_only_if_it_had_files() {
+        use v1::VolumeContent::{Absent, Data, Lost};
+        let seen = vec![("/a".to_owned(), (PathContent::Absent, 0)), ("/c".to_owned(), (PathContent::Data, 9))];
+        let volumes = with_paths(vec![gone("/a", true), gone("/b", false)], seen);
+        let rows: Vec<_> = volumes.iter().map(|path| (path.name.as_str(), path.content(), path.copy_id, path.directory_id)).collect();
+        assert_eq!(rows, [("/a", Lost, 7, 0), ("/b", Absent, 7, 0), ("/c", Data, 0, 9)]);
+    }
 }

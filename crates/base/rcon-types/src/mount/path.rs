@@ -28,3 +28,12 @@ pub fn clean_target(path: &str) -> Result<String, MountError> {
     }
     Ok(format!("/{}", parts.join("/")))
 }
+
+/// A container's programs do not expect files below these to last.
+const SCRATCH_DIRECTORIES: [&str; 7] = ["/dev/shm", "/run", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"];
+
+/// Whether an anonymous volume at this path of a container is never kept.
+#[must_use]
+pub fn is_scratch(target: &str) -> bool {
+    SCRATCH_DIRECTORIES.iter().any(|scratch| std::path::Path::new(target).starts_with(scratch))
+}

@@ -247,6 +247,7 @@ impl Inner {
     /// The rest of a removal, once nothing of the last run is left.
     async fn discard(self: &Arc<Self>, container: &Arc<Container>, _noting: &MutexGuard<'_, ()>, volumes: bool) -> Result<(), EngineError> {
         let id = container.id;
+        self.keep_changed_volumes(&container.record()).await?;
         self.keep_unsent_log(&container.record()).await;
         // One rename takes all of it away at once; whoever starts after us finds the rest by its name.
         let (dir, doomed) = (self.paths(id).dir().to_owned(), trash(&self.options.data_dir, id));

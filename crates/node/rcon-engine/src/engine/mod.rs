@@ -6,6 +6,7 @@
 mod backup;
 mod builder;
 mod calm;
+mod changed_volumes;
 mod commit;
 mod confine;
 mod container;
@@ -78,6 +79,7 @@ use crate::{
 };
 
 pub use builder::{directory_bytes, remove_directory};
+pub use changed_volumes::AnonymousVolume;
 pub use commit::CommitRequest;
 use container::Container;
 pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};

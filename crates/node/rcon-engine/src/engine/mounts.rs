@@ -1,7 +1,7 @@
 //! The mounts of a container: holding its volumes, filling new ones from the image, and what the runtime is to mount.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     os::{
         fd::AsFd,
@@ -12,7 +12,7 @@ use std::{
 };
 
 use rcon_oci::{MountKind, MountSpec};
-use rcon_types::{ContainerId, Mount, MountSource, VolumeName, mount::Propagation, mount::Recursion};
+use rcon_types::{ContainerId, Mount, MountSource, VolumeName, mount::Propagation, mount::Recursion, mount::is_scratch};
 use tokio::{sync::MutexGuard, time::timeout};
 
 use crate::{
@@ -31,7 +31,7 @@ use crate::{
     root::ContainerRoot,
     rootfs::RootFs,
     store::Change,
-    volume::{Driver, Subpath, Volume, copy_content, has_files, is_empty, staging},
+    volume::{Baseline, Driver, Subpath, Volume, copy_content, has_files, is_empty, staging},
 };
 
 /// The mounts of a container that is being created. Its volumes are held from now on.
@@ -42,6 +42,8 @@ pub(super) struct Claimed {
     fresh: Vec<Arc<Volume>>,
     /// Targets whose volume takes the image's content if it is empty.
     fill: Vec<String>,
+    /// By target: the image whose only layer it takes instead.
+    seeds: BTreeMap<String, String>,
     /// The named volumes of a task that were empty.
     unused: Vec<VolumeName>,
 }
@@ -78,7 +80,7 @@ impl Inner {
         rcon_oci::rules::check_mount_count(asked.len() + inherited.len() + image_volumes.len())?;
         let binds: Vec<String> = asked.iter().filter_map(needed_source).filter(|source| self.api_socket(source).is_none()).collect();
         blocking(move || binds.into_iter().try_for_each(check_source)).await?;
-        let mut plan = MountWishes { asked, inherited, image_volumes }.plan(random_name)?;
+        let mut plan = MountWishes { asked, inherited, image_volumes, is_task: id.task().is_some() }.plan(random_name)?;
         for point in &mut plan.points {
             if let MountPointSource::Bind(bind) = &point.source {
                 point.api_socket = self.api_socket(&bind.source);
@@ -112,6 +114,7 @@ impl Inner {
         // First, so that whatever fails is given back.
         claimed.points = plan.points;
         claimed.fill = plan.fill;
+        claimed.seeds = plan.seeds;
         for request in plan.named {
             let Some(name) = request.name.clone() else { continue };
             // Somebody may remove it between the two.
@@ -166,13 +169,20 @@ impl Inner {
         for point in record.mounts.iter().filter(|point| claimed.fill.contains(&point.target)) {
             let MountPointSource::Volume { name, subpath } = point.source.clone() else { continue };
             let (volumes, root, target) = (self.volumes.clone(), self.root(record), point.target.clone());
-            let filling = Filling { volumes, root, target, name: name.clone(), subpath };
+            let seed = match claimed.seeds.get(&target) {
+                Some(image) => Some(self.seed_layer(image.clone()).await?),
+                None => None,
+            };
+            // A seed has all files of its volume.
+            let subpath = if seed.is_some() { String::new() } else { subpath };
+            let may_be_kept = record.id.task().is_some() && !point.read_only && !is_scratch(&target);
+            let filling = Filling { volumes, root, target, name: name.clone(), subpath, seed };
             match self.volumes.table.get(&name) {
                 // A new volume has no subdirectory, and its root is not what is mounted.
                 None if !filling.subpath.is_empty() => {}
                 // What a driver brings covers the directory.
                 None if claimed.fresh.iter().any(|volume| volume.record.name == name && is_elsewhere(volume)) => {}
-                None => blocking(move || filling.fill(&filling.volumes.paths.new_data(&name))).await.map(drop)?,
+                None => blocking(move || filling.fill_anonymous(may_be_kept)).await?,
                 Some(volume) if is_elsewhere(&volume) => {
                     self.refresh_bind(name.as_str(), BIND_READ).await?;
                     self.mount_volume(&volume, record.id).await?;
@@ -189,6 +199,19 @@ impl Inner {
             }
         }
         Ok(())
+    }
+
+    /// The directory with the files of a seed. The caller keeps images from being removed.
+    async fn seed_layer(&self, reference: String) -> Result<PathBuf, EngineError> {
+        let images = self.images.clone();
+        blocking(move || {
+            let image = images.resolve(&reference)?;
+            let reason = format!("the image `{reference}` must have exactly one layer");
+            let [layer] =
+                <[PathBuf; 1]>::try_from(images.layer_dirs(&image)?).map_err(|_| EngineError::Invalid { what: "seed", reason })?;
+            Ok(layer)
+        })
+        .await
     }
 
     /// Mounts the volumes of a container that starts. Returns those that count as unused until it runs.
@@ -280,9 +303,29 @@ struct Filling {
     name: VolumeName,
     /// The directory of the volume that is mounted; empty for all of it.
     subpath: String,
+    /// What is copied in place of the image's directory.
+    seed: Option<PathBuf>,
 }
 
 impl Filling {
+    /// Fills a volume that nobody sees yet.
+    fn fill_anonymous(&self, may_be_kept: bool) -> Result<(), EngineError> {
+        let data = self.volumes.paths.new_data(&self.name);
+        if self.fill(&data)? && may_be_kept && !is_empty(&data)? {
+            Baseline::of(&data)?.write(data.parent().unwrap_or(&data))?;
+        }
+        Ok(())
+    }
+
+    /// Fills a directory whose files are about to become those of a named volume.
+    fn fill_staged(&self, staged: &Path) -> Result<bool, EngineError> {
+        let is_filled = self.fill(staged)?;
+        if self.seed.is_some() {
+            Baseline::of(staged)?.write(&self.volumes.paths.dir(&self.name))?;
+        }
+        Ok(is_filled)
+    }
+
     /// Fills a volume that others may see. While it is mounted, only in place: its files may not be replaced under somebody.
     fn fill_named(&self, is_mounted: bool) -> Result<(), EngineError> {
         // The image's files would pass for the lost ones.
@@ -300,21 +343,22 @@ impl Filling {
                 Err(error) => Err(error),
             };
         }
-        if !is_mounted && volumes.marks(&self.name).replica().is_some() && !has_files(&data)? {
+        let is_staged_inside = if is_mounted { self.seed.is_some() } else { volumes.marks(&self.name).replica().is_some() };
+        if (is_staged_inside || self.seed.is_some()) && !has_files(&data)? {
             // What a crash has left of an earlier attempt.
             staging::abandon(&data)?;
         }
         if !is_empty(&data)? {
             return Ok(());
         }
+        if is_staged_inside {
+            return staging::fill_in_place(&data, |staged| self.fill_staged(staged)).map(drop);
+        }
         if is_mounted {
             return self.fill(&data).map(drop);
         }
-        if volumes.marks(&self.name).replica().is_some() {
-            return staging::fill_in_place(&data, |staged| self.fill(staged)).map(drop);
-        }
         let staged = volumes.begin_filling(&self.name)?;
-        if self.fill(&staged)? {
+        if self.fill_staged(&staged)? {
             return volumes.finish_filling(&self.name);
         }
         fs::remove_dir(&staged).map_err(EngineError::io("remove", staged))
@@ -324,9 +368,12 @@ impl Filling {
     fn fill(&self, to: &Path) -> Result<bool, EngineError> {
         let merged = self.root.paths.merged();
         with_private_mounts(|| {
-            self.root.mount()?;
-            let root = RootFs::open(&merged).map_err(EngineError::io("open", &merged))?;
-            let Some(from) = root.directory(&self.target).map_err(EngineError::io("open", &self.target))? else { return Ok(false) };
+            let (root, directory) = match &self.seed {
+                Some(layer) => (layer, "/"),
+                None => self.root.mount().map(|()| (&merged, self.target.as_str()))?,
+            };
+            let root = RootFs::open(root).map_err(EngineError::io("open", root))?;
+            let Some(from) = root.directory(directory).map_err(EngineError::io("open", directory))? else { return Ok(false) };
             copy_content(from.as_fd(), to)?;
             let copied = fs::File::open(to).map_err(EngineError::io("open", to))?;
             // Before the record says that the volume is there.

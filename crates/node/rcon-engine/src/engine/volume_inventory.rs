@@ -26,15 +26,24 @@ impl Engine {
     /// When the directory of volumes cannot be read.
     pub async fn volume_inventory(&self) -> Result<Vec<VolumeSummary>, EngineError> {
         // Without the lock, a volume that is being created or removed would look like one that is set aside or lost.
-        let _changing = self.inner.lock_after_reading_binds().await;
+        let changing = self.inner.lock_after_reading_binds().await;
         let inner = self.inner.clone();
-        blocking(move || {
+        let listed = blocking(move || {
             let recorded =
                 inner.volumes.table.all().into_iter().filter(|volume| !volume.record.anonymous).map(|volume| volume.record.name.clone());
             let on_disk = names(inner.volumes.paths.root())?.into_iter().filter_map(|name| name.parse::<VolumeName>().ok());
             let mut all: Vec<VolumeName> = on_disk.filter(|name| inner.is_volume_set_aside(name)).chain(recorded).collect();
             all.sort();
             Ok(all.into_iter().filter_map(|name| inner.observe(name)).collect())
+        });
+        let (mut summaries, inner): (Vec<VolumeSummary>, _) = (listed.await?, self.inner.clone());
+        drop(changing);
+        blocking(move || {
+            // A volume without files may be about to get those of its baseline.
+            for summary in summaries.iter_mut().filter(|summary| matches!(summary.content, VolumeContent::Data | VolumeContent::Unused)) {
+                summary.equals_seed = inner.equals_seed(&summary.name);
+            }
+            Ok(summaries)
         })
         .await
     }
@@ -136,7 +145,9 @@ impl Inner {
         let missing_mount =
             marks.filter(|_| matches!(content, VolumeContent::Lost | VolumeContent::Filling)).and_then(Marks::missing_mount);
         let (record, imported) = (volume.map(|volume| volume.record.clone()), marks.is_some_and(Marks::is_imported));
-        Some(VolumeSummary { name, record, content, uses, copy_id, imported, missing_mount })
+        let (is_gone, had_files) =
+            (content == VolumeContent::Lost && marks.is_some_and(Marks::is_gone), marks.is_some_and(Marks::had_files));
+        Some(VolumeSummary { name, record, content, uses, copy_id, imported, missing_mount, is_gone, had_files, equals_seed: false })
     }
 
     /// Whether a running task or another container has a writable mount of it. An export or an import is no container.

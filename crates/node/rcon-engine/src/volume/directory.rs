@@ -71,7 +71,7 @@ pub(crate) fn has_files(dir: &Path) -> Result<bool, EngineError> {
 }
 
 /// A PID file, or the lock file beside a database's socket. A volume that only shares a socket loses these at every stop.
-fn is_runtime_file(name: &str) -> bool {
+pub(super) fn is_runtime_file(name: &str) -> bool {
     match name.rsplit_once('.') {
         Some((socket, "lock")) => socket.starts_with(".s.PGSQL.") || matches!(socket.rsplit_once('.'), Some((_, "sock"))),
         Some((_, extension)) => extension == "pid",

@@ -170,6 +170,10 @@ impl Marks {
         !self.listing().is_empty
     }
 
+    pub(crate) fn is_gone(&self) -> bool {
+        self.listing().is_gone
+    }
+
     pub(crate) fn set_unused(&self) {
         let _ = self.listing().stamp.map(|stamp| fs::write(self.dir.join(UNUSED), stamp));
     }

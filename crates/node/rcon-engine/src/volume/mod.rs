@@ -4,6 +4,7 @@
 //! making or its removal has come, so that [`VolumePaths::repair`] can finish or undo it after a crash; files of a volume that has a
 //! record are never removed by a repair.
 
+mod baseline;
 mod bind;
 pub(crate) mod copy;
 mod directory;
@@ -11,6 +12,8 @@ mod driver;
 mod file_system;
 mod filter;
 pub(crate) mod fingerprint;
+mod host_path;
+pub mod labels;
 mod layered;
 mod marks;
 mod open_writers;
@@ -24,6 +27,7 @@ mod subpath;
 mod table;
 pub(crate) mod uses;
 
+pub(crate) use baseline::Baseline;
 pub(crate) use bind::BindReader;
 pub(crate) use copy::copy_content;
 pub(crate) use directory::{has_files, is_mount_point};
@@ -31,6 +35,7 @@ pub(crate) use driver::Driver;
 pub use driver::volume_drivers;
 pub(crate) use file_system::{covers_files, mount_below};
 pub(crate) use filter::Filters;
+pub use host_path::{PathContent, PathReader};
 pub(crate) use layered::{changed_bytes, copy_changes, copy_layer, copy_upper};
 pub(crate) use marks::Marks;
 pub(crate) use paths::{VolumePaths, exchange, is_empty, remove as remove_files, spare_covered_files};

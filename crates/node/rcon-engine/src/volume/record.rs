@@ -78,6 +78,12 @@ pub struct VolumeSummary {
     pub imported: bool,
     /// Where the file system with its files should be mounted, and is not.
     pub missing_mount: Option<PathBuf>,
+    /// Its directory does not exist.
+    pub is_gone: bool,
+    /// A service's files were seen in it.
+    pub had_files: bool,
+    /// A seed has filled it, and its files have not changed since. Only [`crate::Engine::volume_inventory`] checks that.
+    pub equals_seed: bool,
 }
 
 /// A volume as it is now.

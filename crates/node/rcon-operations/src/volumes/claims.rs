@@ -1,10 +1,14 @@
 //! Checks that a task gets the copies that its slot has claimed, and stores the claims with them.
 
-use rcon_engine::{VolumeContent, VolumeSummary, VolumeUse};
+use rcon_engine::{VolumeContent, VolumeRequest, VolumeSummary, VolumeUse};
 use rcon_membership::volume_inventory::{NO_CLAIM, node_volume};
-use rcon_proto::{v1, volumes::MAY_BE_EMPTY_LABEL};
+use rcon_proto::{
+    binds::is_path,
+    v1,
+    volumes::{MAY_BE_EMPTY_LABEL, local_name},
+};
 use rcon_rules::task_template::{TaskContext, volume_name};
-use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
+use rcon_types::{ContainerId, Failure, FailureKind, TaskId, VolumeName};
 use tracing::{debug, warn};
 
 use super::Volumes;
@@ -13,12 +17,12 @@ const EMPTIED_ON_PURPOSE: &str = "a service that empties it needs the volume lab
 
 impl Volumes {
     /// Before a task's container is created, which would create a missing volume empty.
-    pub async fn prepare_for(&self, task: &v1::Task) -> Result<(), Failure> {
+    pub(super) async fn prepare_claims(&self, task: &v1::Task) -> Result<(), Failure> {
         for claim in &task.volumes {
             self.check_claim(claim).await?;
             self.store_emptiness_rule(claim).await?;
             if !claim.must_exist {
-                self.engine.reset_volume(&claim.name, claim.identity.map(|copy| copy.id)).await?;
+                self.engine.reset_volume(&local_name(&claim.name), claim.identity.map(|copy| copy.id)).await?;
             }
         }
         Ok(())
@@ -41,10 +45,10 @@ impl Volumes {
                 Failure::from(error).during(format!("could not store with volume `{}` which slot uses it", claim.name))
             };
             if let Some(copy) = claim.identity {
-                self.engine.set_volume_copy_id(&claim.name, copy.id, None).await.map_err(failed)?;
+                self.engine.set_volume_copy_id(&local_name(&claim.name), copy.id, None).await.map_err(failed)?;
             }
             self.store_emptiness_rule(claim).await?;
-            match self.engine.record_volume_use(&claim.name, used).await.map_err(failed) {
+            match self.engine.record_volume_use(&local_name(&claim.name), used).await.map_err(failed) {
                 // Without ids, only a restored cluster reads it.
                 Err(failure) if claim.identity.is_none() => warn!(%failure, "starting the task anyway"),
                 stored => stored?,
@@ -118,13 +122,32 @@ impl Volumes {
     }
 
     async fn store_emptiness_rule(&self, claim: &v1::TaskVolume) -> Result<(), Failure> {
-        Ok(self.engine.set_volume_may_be_empty(&claim.name, claim.identity.is_some_and(|copy| copy.may_be_empty)).await?)
+        Ok(self.engine.set_volume_may_be_empty(&local_name(&claim.name), claim.identity.is_some_and(|copy| copy.may_be_empty)).await?)
+    }
+
+    /// Gives a bound path the volume that has its marks. Nothing is ever mounted from that, or written into the directory.
+    async fn track_path(&self, claim: &v1::TaskVolume) -> Result<(), Failure> {
+        let name = local_name(&claim.name).parse::<VolumeName>().map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
+        let options = [("type", "none"), ("o", "bind"), ("device", claim.name.as_str())];
+        let options = options.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        // The directory is still the copy if only its marks were removed.
+        let created_ms = claim.identity.map(|copy| copy.created_ms).filter(|time_ms| *time_ms != 0);
+        self.engine.create_volume(VolumeRequest { name: Some(name), options, created_ms, ..VolumeRequest::default() }).await?;
+        Ok(())
     }
 
     async fn check_claim(&self, claim: &v1::TaskVolume) -> Result<(), Failure> {
-        let found = self.engine.volume_summary(&claim.name).await?;
+        if is_path(&claim.name) {
+            self.track_path(claim).await?;
+        }
+        let found = self.engine.volume_summary(&local_name(&claim.name)).await?;
         let reported = found.clone().map(node_volume);
-        if claim.accepts(reported.as_ref()) && found.as_ref().is_none_or(|found| found.missing_mount.is_none()) {
+        let is_accepted = match found.as_ref().filter(|found| found.is_gone && is_path(&claim.name)) {
+            // The container's start creates the directory, or fails if its mount forbids that.
+            Some(gone) => !(claim.must_exist && (gone.had_files || claim.identity.is_some_and(|copy| copy.had_files))),
+            None => claim.accepts(reported.as_ref()),
+        };
+        if is_accepted && found.as_ref().is_none_or(|found| found.missing_mount.is_none()) {
             return Ok(());
         }
         debug!(?claim, ?reported, "a volume is not the claimed copy");
@@ -135,6 +158,9 @@ impl Volumes {
 
 /// Says what this host has in place of a volume's data.
 pub(super) fn missing(name: &str, found: Option<&VolumeSummary>) -> Failure {
+    if is_path(name) {
+        return missing_path(name, found);
+    }
     let detail = match found {
         None => String::new(),
         Some(VolumeSummary { content: VolumeContent::Filling, .. }) => {
@@ -154,4 +180,18 @@ pub(super) fn missing(name: &str, found: Option<&VolumeSummary>) -> Failure {
         "`rconctl service ps --no-trunc` on a manager says how to restore it"
     };
     Failure::new(FailureKind::NotFound, format!("volume `{name}` is missing on this node{detail}")).hint(hint)
+}
+
+/// The remedy is in the message, because a task's status has no hint.
+fn missing_path(path: &str, found: Option<&VolumeSummary>) -> Failure {
+    let forget = format!("`rconctl volume forget {}`", rcon_rules::text::shell_word(path));
+    let detail = match found.and_then(|found| found.missing_mount.as_ref()) {
+        Some(point) => format!(
+            "its file system is not mounted at {}; mount it, or if the disk is lost, run `rconctl volume rm --force {}` there and {forget}",
+            point.display(),
+            local_name(path)
+        ),
+        None => format!("restore it or mount its disk, or give it up with {forget}"),
+    };
+    Failure::new(FailureKind::NotFound, format!("the data in `{path}` is missing on this node: {detail}"))
 }
