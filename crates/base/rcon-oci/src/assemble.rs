@@ -22,7 +22,7 @@ use crate::{
 /// The search path of a container whose image sets none; Docker's.
 pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// File mode creation mask of a container's processes.
+/// The default file mode creation mask of a container's processes.
 const UMASK: u32 = 0o022;
 
 /// The version of the runtime specification that is written; the newest that the runc of Debian 12 takes.
@@ -77,7 +77,7 @@ fn process(spec: &ContainerSpec, host: &HostFacts, capabilities: &CapabilityNumb
     let user = UserBuilder::default()
         .uid(spec.user.uid)
         .gid(spec.user.gid)
-        .umask(UMASK)
+        .umask(spec.umask.unwrap_or(UMASK))
         .additional_gids(spec.user.additional_gids.clone())
         .build()
         .map_err(oci)?;

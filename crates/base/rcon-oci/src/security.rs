@@ -48,6 +48,9 @@ pub struct Security {
     pub cgroup_parent: Option<PathBuf>,
     /// -1000 (never killed for want of memory) to 1000 (first).
     pub oom_score_adj: Option<i32>,
+    /// File mode creation mask of its processes; `None` is 0022.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub umask: Option<u32>,
     /// Limits of its processes.
     pub limits: Vec<Limit>,
     /// Size of `/dev/shm`, bytes.
@@ -136,6 +139,9 @@ impl Security {
         }
         if self.group_add.len() > MAX_GROUPS {
             return Err(refuse("groups", &format!("at most {MAX_GROUPS} can be added")));
+        }
+        if self.umask.is_some_and(|umask| umask > 0o777) {
+            return Err(refuse("umask", "it must be from 0000 to 0777"));
         }
         if let Some(score) = self.oom_score_adj {
             if !(-1000..=1000).contains(&score) {

@@ -77,6 +77,8 @@ pub struct ContainerSpec {
     pub device_rules: Vec<DeviceRule>,
     /// How soon its processes are killed for want of memory; `None` is as soon as the daemon.
     pub oom_score_adj: Option<i32>,
+    /// File mode creation mask of its processes; `None` is 0022.
+    pub umask: Option<u32>,
     /// A static program of the host that reaps and forwards signals (`--init`); it gets the container's command as arguments.
     pub init: Option<PathBuf>,
 }
@@ -119,6 +121,7 @@ impl ContainerSpec {
             devices: Vec::new(),
             device_rules: Vec::new(),
             oom_score_adj: None,
+            umask: None,
             init: None,
         }
     }

@@ -81,6 +81,7 @@ pub fn security(wire: Option<v1::Security>, resolve: impl Fn(&str) -> Result<Con
         },
         cgroup_parent: Some(PathBuf::from(wire.cgroup_parent)).filter(|path| !path.as_os_str().is_empty()),
         oom_score_adj: wire.oom_score_adj,
+        umask: wire.umask,
         limits: wire.ulimits.into_iter().map(limit).collect::<Result<_, _>>()?,
         shm_size_bytes: wire.shm_size_bytes,
         sysctls: wire.sysctls,

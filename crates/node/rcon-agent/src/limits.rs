@@ -66,3 +66,7 @@ pub(crate) const REPLICA_RETRY: (Duration, Duration) = (Duration::from_millis(50
 pub(crate) const REPLICA_LONG_RETRY: Duration = Duration::from_secs(30);
 /// How long it may fail before that is reported: a container may still be stopping, or the standby may lack its order.
 pub(crate) const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
+/// The shortest pause between two checks of a running task's unchanged anonymous volumes, at first and after a while.
+pub const VOLUME_CHECK_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+/// The pause is at least this multiple of the time that the last check took.
+pub const VOLUME_CHECK_COST_FACTOR: u32 = 100;

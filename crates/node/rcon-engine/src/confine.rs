@@ -48,6 +48,7 @@ pub(crate) fn confine(
     specification.apparmor.clone_from(&wanted.apparmor);
     specification.system_paths_unconfined = wanted.system_paths_unconfined;
     specification.oom_score_adj = wanted.oom_score_adj;
+    specification.umask = wanted.umask;
     specification.limits.clone_from(&wanted.limits);
     specification.sysctls.clone_from(&wanted.sysctls);
     specification.device_rules.clone_from(&wanted.device_rules);

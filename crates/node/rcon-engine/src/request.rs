@@ -168,6 +168,8 @@ pub struct ExecRequest {
     pub stdin: bool,
     /// The terminal's size at the start.
     pub size: Option<WindowSize>,
+    /// Makes it run once in this run of the container: a later request with the same key gets the end of its output, and its exit.
+    pub key: Option<String>,
 }
 
 /// How to attach to a container.

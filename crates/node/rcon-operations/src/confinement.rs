@@ -72,6 +72,7 @@ pub fn security_view(security: &Security, engine: &Engine) -> v1::Security {
         userns: if security.users_host { "host".to_owned() } else { String::new() },
         cgroup_parent: security.cgroup_parent.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
         oom_score_adj: security.oom_score_adj,
+        umask: security.umask,
         ulimits: security
             .limits
             .iter()

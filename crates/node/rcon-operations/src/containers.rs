@@ -5,6 +5,7 @@ mod details;
 mod exec_table;
 mod execs;
 mod files;
+mod hooks;
 mod io;
 mod list;
 pub(super) mod origin;

@@ -37,7 +37,7 @@ pub use build::{BuildFailure, BuildFailureCause, BuildParts, BuildSettings, Buil
 pub use containers::{
     Containers,
     origin::Origin,
-    tasks::{SERVICE_NAME_LABEL, TaskContainer, TaskRun},
+    tasks::{Primary, SERVICE_NAME_LABEL, TaskContainer, TaskRun},
 };
 pub use host_networks::HostNetworks;
 pub use images::{ImageCollection, Images};

@@ -285,3 +285,21 @@ fn many_execs_at_once_do_not_mix() {
         }
     });
 }
+
+#[test]
+fn an_exec_with_a_key_runs_once_and_a_later_client_gets_its_result() {
+    if !can_run() {
+        return;
+    }
+    let container = Container::new(&["sleep", "1000"], |_| {});
+    container.start();
+    let script = "echo run >>/tmp/runs; cat /tmp/runs; until [ -e /tmp/go ]; do sleep 0.01; done; exit 3";
+    let process = || ExecProcess { key: Some("hook".into()), ..exec_process(&["sh", "-c", script]) };
+    let pid = container.connect().exec(process());
+    for _ in ["while it runs", "after its end"] {
+        let mut client = container.connect();
+        assert_eq!(client.exec(process()), pid);
+        container.exec(&["touch", "/tmp/go"]);
+        assert_eq!(client.rest(), (b"run\n".to_vec(), Vec::new(), 3));
+    }
+}

@@ -26,6 +26,7 @@ fn what_the_host_or_its_daemon_cannot_grant_is_refused_with_the_reason() {
         (refusal(|s| s.capabilities.drop = vec!["FLY".into()]), "FLY"),
         (refusal(|s| s.limits = vec![Limit { kind: LimitKind::Nofile, soft: 1, hard: 5000 }]), "4096"),
         (refusal(|s| s.limits = vec![Limit { kind: LimitKind::Core, soft: 2, hard: 1 }]), "above its hard limit"),
+        (refusal(|s| s.umask = Some(0o1000)), "0000 to 0777"),
         (refusal(|s| s.oom_score_adj = Some(1001)), "-1000 to 1000"),
         (refusal(|s| s.oom_score_adj = Some(-1)), "CAP_SYS_RESOURCE"),
         (refusal(|s| s.cgroup_parent = Some("../x".into())), "without `..`"),

@@ -170,6 +170,10 @@ pub struct ExecProcess {
     /// The terminal's first size.
     #[serde(default)]
     pub size: Option<WindowSize>,
+    /// The process runs once in this run of the container. A later request with the same key takes it over, also after its end, and gets
+    /// the last [`KEPT_OUTPUT_BYTES`](super::KEPT_OUTPUT_BYTES) of its earlier output.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 /// Which streams an attachment takes part in.
@@ -343,6 +347,7 @@ mod tests {
             tty: false,
             stdin: false,
             size: None,
+            key: None,
         };
         assert!(matches!(Request::Exec { process }.to_frame(), Err(MessageError::TooLong { .. })));
     }

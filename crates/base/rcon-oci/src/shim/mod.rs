@@ -27,6 +27,9 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Longest data in one frame of a stream, bytes: one pipe's worth.
 pub const MAX_DATA_BYTES: usize = 64 * 1024;
 
+/// How much of the output of an exec with an [`ExecProcess::key`] a shim keeps, bytes.
+pub const KEPT_OUTPUT_BYTES: usize = 512;
+
 /// Longest message, bytes of JSON: an exec's arguments and environment may be long.
 pub const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 

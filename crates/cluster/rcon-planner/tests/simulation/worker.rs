@@ -12,7 +12,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rcon_agent::tasks::{Action, Assigned, Assignment, Footprint, Observed, Occupant, Sockets, Started, never_started, of_failure, step};
+use rcon_agent::tasks::{
+    Action, Assigned, Assignment, Footprint, Observed, Occupant, PostStart, Sockets, Started, VolumeCheck, never_started, of_failure, step,
+};
 use rcon_engine::{Exit, Health, HealthStatus};
 use rcon_operations::{TaskContainer, TaskRun};
 use rcon_proto::v1::{self, TaskState};
@@ -188,6 +190,10 @@ impl Worker {
                 self.stops_at_ms.get_or_insert(around.now_ms + takes_ms);
                 self.is_waiting_for_stop = true;
             }
+            Action::PostStart => self.observed.post_start = PostStart::Ended(Ok(())),
+            Action::CheckVolumes => {
+                self.observed.volume_check = Some(VolumeCheck::new(self.observed.container.as_ref().unwrap(), Vec::new()))
+            }
             Action::StopUnrecorded => unreachable!("the model's engine loses no records"),
             Action::StoreCertificate => self.observed.certificate_stored = Some(Ok(())),
             Action::WithdrawSecrets => self.observed.secrets_withdrawn = true,
@@ -206,7 +212,8 @@ impl Worker {
             volume.is_unused = volume.files.is_none();
             volume.generation += 1;
         }
-        self.observed.container = Some(TaskContainer { run: TaskRun::Created, starts: 0, health: None, ports: Vec::new() });
+        self.observed.container =
+            Some(TaskContainer { run: TaskRun::Created, starts: 0, health: None, ports: Vec::new(), has_volumes: true });
         let is_stored = |used: &v1::SecretReference| around.managers.unwrap().secret_data(used.id().unwrap(), used.data_version).is_some();
         if self.template.secrets().iter().all(is_stored) { Ok(()) } else { Err("no such version of the secret") }
     }

@@ -83,6 +83,17 @@ impl Executor {
         Ok(FetchedImage { reference, warning })
     }
 
+    /// Fetches the images that fill a task's volumes, and returns their references by target. May be cancelled.
+    pub async fn fetch_seeds(&self, task: TaskId, template: &v1::Template) -> Result<BTreeMap<String, String>, Failure> {
+        let mut references = BTreeMap::new();
+        for seed in template.task.as_ref().map(|spec| spec.seeds.as_slice()).unwrap_or_default() {
+            let fetched = Box::pin(self.fetch_missing_image(task, &seed.image, "")).await;
+            let reference = fetched.map_err(|failure| failure.during(format!("could not fetch the files of `{}`", seed.target)))?;
+            references.insert(seed.target.clone(), reference);
+        }
+        Ok(references)
+    }
+
     /// Moves the tag of a copy that may be outdated to the image that its registry has for it.
     async fn refresh_tag(&self, task: TaskId, image: &str, platform: &str) -> Result<(), Failure> {
         let images = &self.operations.images;

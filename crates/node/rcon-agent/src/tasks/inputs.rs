@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rcon_operations::TaskContainer;
+use rcon_operations::{TaskContainer, TaskRun};
 use rcon_proto::v1::{self, TaskStatus};
 use rcon_types::Failure;
 
@@ -36,6 +36,16 @@ impl Assigned {
         self.confirmed && self.task.is_meant_to_stop() && self.task.withdrawn_revision == 0
     }
 
+    /// The hooks that follow each start of its container.
+    pub(super) fn post_start(&self) -> &[v1::Hook] {
+        self.template.task.as_ref().map_or(&[], |spec| spec.post_start.as_slice())
+    }
+
+    /// Whether it runs in the network namespace of another task.
+    pub(super) fn is_network_sidecar(&self) -> bool {
+        self.template.task.as_ref().is_some_and(|spec| spec.network_primary().is_some())
+    }
+
     /// Whether the sockets of its network namespace are those of the whole host.
     pub(super) fn is_on_host_network(&self) -> bool {
         let container = self.template.task.as_ref().and_then(|task| task.container.as_ref());
@@ -60,6 +70,14 @@ pub struct Observed {
     pub image_warning: Option<Failure>,
     /// The name of a container that has to end before this one may start ([`Footprint::rival`](super::Footprint::rival)).
     pub rival: Option<String>,
+    /// Of a sidecar: a service whose container is not yet as its next creation or start needs it.
+    pub awaited_primary: Option<String>,
+    /// Of a sidecar: its last start has joined a namespace that a restart of the primary has replaced since.
+    pub has_lost_namespace: bool,
+    /// The `post_start` hooks of its current or last run.
+    pub post_start: PostStart,
+    /// The last check of its anonymous volumes.
+    pub volume_check: Option<VolumeCheck>,
     /// Its sockets, where [`Action::ReadSockets`](super::Action::ReadSockets) has read them.
     pub sockets: Option<Sockets>,
     /// By port, how the last of its node's HEAD requests has ended.
@@ -90,6 +108,10 @@ impl Observed {
             outcome: None,
             image_warning: None,
             rival: None,
+            awaited_primary: None,
+            has_lost_namespace: false,
+            post_start: PostStart::Unknown,
+            volume_check: None,
             sockets: None,
             answers: BTreeMap::new(),
             requests: Requests::NONE,
@@ -99,6 +121,41 @@ impl Observed {
             since_release: Duration::ZERO,
             since_exit: Duration::ZERO,
         }
+    }
+}
+
+/// The state of a run's `post_start` hooks.
+#[derive(Debug, Clone)]
+pub enum PostStart {
+    /// This process has not started the run, and has not asked for them yet.
+    Unknown,
+    /// Their result is awaited.
+    Pending,
+    /// All have succeeded, or one has failed.
+    Ended(Result<(), Failure>),
+}
+
+/// What the anonymous volumes of a container were like.
+#[derive(Debug, Clone, PartialEq)]
+pub struct VolumeCheck {
+    /// How often the container had been started when the check began.
+    starts: u32,
+    /// Whether it was running then.
+    was_running: bool,
+    /// Those that a status lists.
+    pub volumes: Vec<v1::AnonymousVolume>,
+}
+
+impl VolumeCheck {
+    /// A check that began when the container was in this state.
+    #[must_use]
+    pub const fn new(container: &TaskContainer, volumes: Vec<v1::AnonymousVolume>) -> Self {
+        Self { starts: container.starts, was_running: matches!(container.run, TaskRun::Running { .. }), volumes }
+    }
+
+    /// Whether the container has neither started nor ended since it began.
+    pub(super) const fn is_current(&self, container: &TaskContainer) -> bool {
+        self.starts == container.starts && self.was_running == matches!(container.run, TaskRun::Running { .. })
     }
 }
 

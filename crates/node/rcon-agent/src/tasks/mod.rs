@@ -7,6 +7,7 @@
 //! started is stored apart ([`StartMarkers`]), because it must outlive the container. Until a manager has confirmed the ledger, nothing
 //! is created, started for the first time, stopped on request or removed.
 
+mod background;
 mod certificate;
 mod checks;
 mod executor;
@@ -20,6 +21,7 @@ mod restart;
 mod runner;
 mod secret_files;
 mod secrets;
+mod sidecars;
 mod slots;
 mod sockets;
 mod status;
@@ -28,7 +30,7 @@ mod traffic;
 mod worker;
 
 pub use executor::TaskFiles;
-pub use inputs::{Answer, Assigned, Assignment, Observed, Reply};
+pub use inputs::{Answer, Assigned, Assignment, Observed, PostStart, Reply, VolumeCheck};
 pub use markers::{StartMarkers, Started};
 pub use runner::Runner;
 pub use secret_files::SecretFiles;

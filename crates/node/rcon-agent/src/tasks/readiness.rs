@@ -59,7 +59,8 @@ impl<'a> Readiness<'a> {
 
     /// Whether the task does not count as running yet.
     pub fn is_starting(&self) -> bool {
-        self.assigned.task.state() < TaskState::Running && (self.awaits_listener() || self.awaited_answer().is_some())
+        let may_wait = self.assigned.task.state() < TaskState::Running && !self.assigned.is_network_sidecar();
+        may_wait && (self.awaits_listener() || self.awaited_answer().is_some())
     }
 
     fn awaits_listener(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The container that a task asks for. Pure.
 
 use rcon_operations::SERVICE_NAME_LABEL;
-use rcon_proto::v1;
+use rcon_proto::{services::STACK_LABEL, v1};
 use rcon_rules::task_template::{self, TaskContext};
 use rcon_types::{Failure, FailureKind, NetworkId, device::DeviceRequest};
 
@@ -27,6 +27,9 @@ pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::No
     (request.restart, request.auto_remove) = (None, false);
     request.command.splice(..0, spec.entrypoint_args.iter().cloned());
     request.labels.extend(swarm_labels(context).map(|(key, value)| (key.to_owned(), value)));
+    for (key, value) in compose_labels(template, task).into_iter().flatten() {
+        request.labels.entry(key.to_owned()).or_insert(value);
+    }
     request.labels.remove(DEVICES_LABEL);
     if !task.devices.is_empty() {
         let held: Vec<&str> = task.devices.iter().flat_map(v1::CdiDevice::held).map(String::as_str).collect();
@@ -42,7 +45,7 @@ pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::No
     }
     // The service's aliases name its VIP, not its tasks.
     request.networks.iter_mut().for_each(|network| network.aliases.clear());
-    if !template.network_ids.is_empty() {
+    if !template.network_ids.is_empty() && spec.network_primary().is_none() {
         request.networks = template.network_ids.iter().map(|id| attachment(id)).collect::<Result<_, _>>()?;
     }
     Ok(request)
@@ -58,6 +61,17 @@ fn swarm_labels(context: TaskContext) -> impl Iterator<Item = (&'static str, Str
         ("com.docker.swarm.task.name", context.task_name),
     ];
     labels.into_iter()
+}
+
+/// The labels by which tools find the containers of a project. Docker Compose manages only containers that also have its `config-hash`.
+fn compose_labels(template: &v1::Template, task: &v1::Task) -> Option<[(&'static str, String); 4]> {
+    let (stack, name) = (template.service_labels.get(STACK_LABEL)?, &template.service_name);
+    Some([
+        ("com.docker.compose.project", stack.clone()),
+        ("com.docker.compose.service", name.strip_prefix(&format!("{stack}_")).unwrap_or(name).to_owned()),
+        ("com.docker.compose.container-number", task.slot.max(1).to_string()),
+        ("com.docker.compose.oneoff", "False".to_owned()),
+    ])
 }
 
 fn host_ports(template: &v1::Template) -> impl Iterator<Item = &v1::ServicePort> {
@@ -98,6 +112,21 @@ mod tests {
         assert!(request.name.starts_with("web.2.") && request.labels["com.docker.swarm.task.name"] == request.name);
         assert_eq!(request.labels[SERVICE_NAME_LABEL], "web");
         assert_eq!(request.command, ["-c", "true"]);
+    }
+
+    #[test]
+    fn a_task_of_a_stack_has_composes_labels_unless_its_service_sets_them() {
+        let labels = |stack: Option<&str>| {
+            let own = [("com.docker.compose.project".to_owned(), "own".to_owned())].into();
+            let container = Some(v1::CreateContainerRequest { labels: own, ..Default::default() });
+            let service_labels = stack.map(|stack| (STACK_LABEL.to_owned(), stack.to_owned())).into_iter().collect();
+            let task = Some(v1::TaskSpec { container, ..Default::default() });
+            let template = v1::Template { service_name: "my_shop_web".into(), service_labels, task, ..Default::default() };
+            let labels = container_request(&template, &v1::Task { slot: 2, ..Default::default() }, &v1::Node::default()).unwrap().labels;
+            Vec::from_iter(labels.iter().filter_map(|(key, value)| Some(format!("{}={value}", key.strip_prefix("com.docker.compose.")?))))
+        };
+        assert_eq!(labels(Some("my_shop")), ["container-number=2", "oneoff=False", "project=own", "service=web"]);
+        assert_eq!(labels(None), ["project=own"]);
     }
 
     #[test]

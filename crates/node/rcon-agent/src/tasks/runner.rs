@@ -106,12 +106,14 @@ impl Runner {
         (id, worker, span)
     }
 
-    /// Has the worker of a task, or every worker, look at its container.
+    /// Has the workers of a task and of its sidecars, or every worker, look at the containers.
     fn wake(&self, task: Option<TaskId>) {
-        let wake = |sender: &watch::Sender<Assignment>| sender.send_modify(|_| ());
-        match task {
-            Some(task) => self.assignments.get(&task).into_iter().for_each(wake),
-            None => self.assignments.values().for_each(wake),
+        let is_sidecar = |assignment: &Assignment, primary: TaskId| match assignment {
+            Assignment::Assigned(assigned) => assigned.task.primary_task_ids.iter().any(|id| id[..] == primary.to_bytes()),
+            Assignment::Unknown | Assignment::Removed => false,
+        };
+        for (id, sender) in &self.assignments {
+            sender.send_if_modified(|assignment| task.is_none_or(|task| task == *id || is_sidecar(assignment, task)));
         }
     }
 

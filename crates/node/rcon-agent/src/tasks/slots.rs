@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
-use rcon_proto::v1::{self, TaskState, mount::Source};
+use rcon_proto::{
+    binds::tracked_path,
+    v1::{self, TaskState, mount::Source},
+};
 
 use super::{
     inputs::Assignment,
@@ -80,7 +83,25 @@ impl Footprint {
         for mount in &mut footprint.mounts {
             mount.is_recorded_copy = task.volumes.iter().any(|claim| claim.name == mount.source && claim.identity.is_some());
         }
+        let kept = task.volumes.iter().filter(|claim| !claim.target.is_empty());
+        let mounted = |claim: &v1::TaskVolume| Mounted {
+            source: claim.name.clone(),
+            is_local_volume: true,
+            is_recorded_copy: true,
+            is_writable: true,
+        };
+        footprint.mounts.extend(kept.map(mounted));
         Some(footprint)
+    }
+
+    /// Adds what only its container shows, such as anonymous volumes. A task that has claimed one waits for it, but it waits for none.
+    pub(super) fn with_mounts_of(mut self, created: &v1::CreateContainerRequest) -> Self {
+        for mount in Self::of_container(created).mounts {
+            if self.mounts.iter().all(|known| known.source != mount.source) {
+                self.mounts.push(Mounted { is_local_volume: false, ..mount });
+            }
+        }
+        self
     }
 
     /// That of a task's container, from its name, labels and mounts.
@@ -88,7 +109,7 @@ impl Footprint {
         let mounted = |mount: &v1::Mount| {
             let (source, is_local_volume) = match mount.source.as_ref()? {
                 Source::Volume(volume) if !volume.name.is_empty() => (volume.name.clone(), !volume.is_external()),
-                Source::Bind(bind) => (bind.source.clone(), false),
+                Source::Bind(bind) => (tracked_path(&bind.source).unwrap_or_else(|| bind.source.clone()), false),
                 Source::Volume(_) | Source::Tmpfs(_) => return None,
             };
             Some(Mounted { source, is_local_volume, is_recorded_copy: false, is_writable: !mount.read_only })
@@ -160,6 +181,31 @@ mod tests {
         let old = Occupant { footprint: Arc::new(holding("old", "a/gpu=0", &[])), is_leaving: false };
         assert!(holding("new", "a/gpu=uuid", &["a/gpu=0"]).rival([&old], &|_| false).is_some());
         assert!(holding("new", "a/gpu=1", &[]).rival([&old], &|_| false).is_none());
+    }
+
+    #[test]
+    fn a_bound_directory_or_an_anonymous_volume_has_one_writer_once_it_is_claimed() {
+        let with = |source| v1::CreateContainerRequest {
+            mounts: vec![v1::Mount { target: "/data".into(), read_only: false, source: Some(source) }],
+            ..Default::default()
+        };
+        let task = |id: u8, path: &str, claims: &[(&str, &str)]| {
+            let container = Some(with(Source::Bind(v1::BindMount { source: path.into(), ..Default::default() })));
+            let template = v1::Template { task: Some(v1::TaskSpec { container, ..Default::default() }), ..Default::default() };
+            let claim = |&(name, target): &(&str, &str)| v1::TaskVolume {
+                name: name.into(),
+                target: target.into(),
+                identity: Some(Default::default()),
+                ..Default::default()
+            };
+            let task = v1::Task { id: vec![id; 16].into(), slot: 1, volumes: claims.iter().map(claim).collect(), ..Default::default() };
+            Footprint::of_task(&template, &task, &v1::Node::default()).unwrap()
+        };
+        let anonymous = with(Source::Volume(v1::VolumeMount { name: "random".into(), ..Default::default() }));
+        let old = Occupant { footprint: Arc::new(task(1, "/srv/db/", &[]).with_mounts_of(&anonymous)), is_leaving: false };
+        let waits = |new: Footprint| new.rival([&old], &|_| false).is_some();
+        assert!(waits(task(2, "/srv//db", &[("/srv/db", "")])) && waits(task(2, "/other", &[("random", "/kept")])));
+        assert!(!waits(task(2, "/srv/db", &[]).with_mounts_of(&anonymous)));
     }
 
     #[test]

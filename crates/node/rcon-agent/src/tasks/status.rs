@@ -69,6 +69,14 @@ pub fn waiting_for(container: &str) -> TaskStatus {
     TaskStatus { error, ..plain(TaskState::Starting) }
 }
 
+/// The status of a sidecar that waits for the container of this service.
+pub fn waiting_for_primary(state: TaskState, service: &str) -> TaskStatus {
+    let error = one_line(&format!("waiting for the container of service {service}"));
+    let hint =
+        one_line(&format!("see `rconctl service ps {service}`; if its container was removed, `rconctl service update --force {service}`"));
+    TaskStatus { error, hint, ..plain(state) }
+}
+
 /// FAILED, with texts that are safe to print and fit into the log.
 pub fn failed(error: &str, hint: &str) -> TaskStatus {
     TaskStatus { error: one_line(error), hint: one_line(hint), ..plain(TaskState::Failed) }

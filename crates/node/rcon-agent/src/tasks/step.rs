@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use rcon_engine::Exit;
 use rcon_operations::{TaskContainer, TaskRun};
-use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_proto::v1::{self, TaskState, TaskStatus};
 use rcon_session::{limits::WITHDRAWAL, withdrawals::Traffic};
 use rcon_types::cluster::HOST_DOWN;
 
 use super::{
-    inputs::{Assigned, Assignment, Observed},
+    inputs::{Assigned, Assignment, Observed, PostStart},
     markers::Started,
     readiness::{self, Readiness},
     restart::{EndedRun, local_restart_delay},
     status, traffic,
 };
-use crate::limits::{QUIET_POLL, SLOT_POLL, SOCKET_POLL};
+use crate::limits::{LOCAL_RESTART_AFTER, QUIET_POLL, SLOT_POLL, SOCKET_POLL};
 
 /// How often a container without a record is looked at.
 const UNRECORDED_POLL: Duration = Duration::from_secs(1);
@@ -43,7 +43,11 @@ pub enum Action {
         /// Grows with the time that the task has taken so far.
         pause: Duration,
     },
-    /// Send the stop signal, and SIGKILL after the grace period.
+    /// Run the `post_start` hooks unless that is in progress, and wait for a change.
+    PostStart,
+    /// Check the anonymous volumes unless that is in progress, and wait for a change.
+    CheckVolumes,
+    /// Run the `pre_stop` hooks, send the stop signal, and SIGKILL after the grace period.
     Stop,
     /// The same for a container that runs without a record.
     StopUnrecorded,
@@ -72,7 +76,7 @@ pub fn step(assignment: &Assignment, observed: &Observed) -> Step {
     let is_running = matches!(observed.container, Some(TaskContainer { run: TaskRun::Running { .. }, .. }));
     let action = match assignment {
         Assignment::Assigned(assigned) if !assigned.task.state().is_finished() => {
-            let Step { status, action } = unfinished(assigned, observed);
+            let Step { status, action } = with_volumes(unfinished(assigned, observed), &assigned.task, observed);
             let status = status.map(|status| status::with_warning(status, observed.image_warning.as_ref(), &assigned.task));
             return Step { status, action };
         }
@@ -99,12 +103,36 @@ fn unrecorded(assignment: &Assignment) -> Action {
     if is_due { Action::StopUnrecorded } else { Action::WaitFor(UNRECORDED_POLL) }
 }
 
+/// Adds the anonymous volumes. The first RUNNING status and the last status wait for a check: the leader places the slot's next task by them.
+fn with_volumes(Step { status, action }: Step, task: &v1::Task, observed: &Observed) -> Step {
+    let Some(status) = status else { return Step { status: None, action } };
+    let (check, is_final) = (observed.volume_check.as_ref(), status.state().is_finished());
+    if let Some(container) = observed.container.as_ref().filter(|container| container.has_volumes) {
+        if is_final && !status.never_started && !check.is_some_and(|check| check.is_current(container)) {
+            return Step { status: None, action: Action::CheckVolumes };
+        }
+        if status.state() == TaskState::Running && task.state() < TaskState::Running && check.is_none() {
+            return Step { status: Some(status::plain(TaskState::Starting)), action: Action::CheckVolumes };
+        }
+    }
+    let logged = task.status.as_ref().map(|logged| &logged.anonymous_volumes);
+    let anonymous_volumes = check.map(|check| &check.volumes).filter(|found| !found.is_empty()).or(logged).cloned().unwrap_or_default();
+    Step { status: Some(TaskStatus { anonymous_volumes, ..status }), action }
+}
+
 fn unfinished(assigned: &Assigned, observed: &Observed) -> Step {
     let (status, action) = match &observed.container {
         Some(container @ TaskContainer { run: TaskRun::Running { pid }, .. }) => return running(assigned, container, *pid, observed),
         Some(container @ TaskContainer { run: TaskRun::Exited { exit, duration_ms: Some(duration_ms), stopped }, .. }) => {
             let ended = Ended { exit, duration: Duration::from_millis(*duration_ms), stopped: *stopped };
+            if matches!(observed.post_start, PostStart::Pending) && !assigned.task.is_meant_to_stop() {
+                return Step { status: None, action: Action::PostStart };
+            }
             let (status, action) = exited(assigned, container, ended, observed);
+            // A sidecar that follows its primary has not ended, unless its restart is held up.
+            if action == Action::Restart && observed.since_exit < LOCAL_RESTART_AFTER {
+                return Step { status: None, action };
+            }
             if status.state() == TaskState::Complete && assigned.template.certificate_file().is_some() {
                 return with_certificate(status, observed);
             }
@@ -131,8 +159,16 @@ fn with_certificate(complete: TaskStatus, observed: &Observed) -> Step {
 fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &Observed) -> Step {
     let read_sockets = |waited: Duration| Action::ReadSockets { pid, pause: (waited / 4).clamp(SOCKET_POLL.0, SOCKET_POLL.1) };
     let (status, withdraws) = (status::running(container), traffic::is_withdrawing(observed));
+    let awaits_hooks = awaits_post_start(assigned, container, observed);
     let action = match traffic::of_assigned(assigned, observed) {
         Some(Traffic::Open) if withdraws => Action::WaitFor(WITHDRAWAL.saturating_sub(observed.since_withdrawal)),
+        Some(Traffic::Open) if observed.has_lost_namespace || matches!(observed.post_start, PostStart::Ended(Err(_))) => {
+            return Step { status: None, action: Action::Stop };
+        }
+        Some(Traffic::Open) if awaits_hooks => {
+            let error = "waiting for its post_start hooks".to_owned();
+            return Step { status: Some(TaskStatus { state: TaskState::Starting.into(), error, ..status }), action: Action::PostStart };
+        }
         Some(Traffic::Open) if status.state() == TaskState::Running => {
             if readiness::failure(assigned, observed).is_some() {
                 return Step { status: None, action: Action::Stop };
@@ -155,7 +191,7 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
         let has_wait = assigned.task.origin.as_ref().is_some_and(|origin| origin.listen_wait.is_some());
         let was_starting = assigned.is_released()
             && assigned.task.state() < TaskState::Running
-            && (has_wait || !assigned.template.awaited_ports().is_empty());
+            && (has_wait || awaits_hooks || !assigned.template.awaited_ports().is_empty());
         let status = if was_starting { TaskStatus { state: TaskState::Starting.into(), ..status } } else { status };
         return Step { status: Some(status), action };
     }
@@ -164,6 +200,29 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
     // A task that has not served yet is not reported as running any more.
     let has_served = assigned.task.state() == TaskState::Running && is_reported;
     Step { status: has_served.then(|| TaskStatus { state: TaskState::Running.into(), withdrawn: true, ..status }), action }
+}
+
+/// Whether the `post_start` hooks of the container's last run are not known to have succeeded. They have if the log has it as running.
+fn awaits_post_start(assigned: &Assigned, container: &TaskContainer, observed: &Observed) -> bool {
+    let is_logged =
+        |logged: &TaskStatus| logged.state() == TaskState::Running && logged.local_restarts == status::local_restarts(container);
+    match &observed.post_start {
+        PostStart::Unknown => !assigned.post_start().is_empty() && !assigned.task.status.as_ref().is_some_and(is_logged),
+        PostStart::Pending => true,
+        PostStart::Ended(result) => result.is_err(),
+    }
+}
+
+/// The status of a run that has ended because of its `post_start` hooks, or without them. A crash is reported as such.
+fn post_start_failure(assigned: &Assigned, container: &TaskContainer, ended: &Ended<'_>, observed: &Observed) -> Option<TaskStatus> {
+    match &observed.post_start {
+        _ if assigned.task.is_meant_to_stop() && ended.stopped => None,
+        PostStart::Ended(Err(failure)) if ended.stopped || ended.exit.code == 0 => Some(status::of_failure(TaskState::Failed, failure)),
+        _ if ended.stopped && awaits_post_start(assigned, container, observed) => {
+            Some(status::failed("it was stopped before its post_start hooks had succeeded", ""))
+        }
+        _ => None,
+    }
 }
 
 struct Ended<'a> {
@@ -175,12 +234,19 @@ struct Ended<'a> {
 fn exited(assigned: &Assigned, container: &TaskContainer, ended: Ended<'_>, observed: &Observed) -> (TaskStatus, Action) {
     let is_unwanted = assigned.task.is_meant_to_stop();
     let status = status::exited(container, ended.exit, is_unwanted && ended.stopped, &assigned.template.service_name);
-    let status = match readiness::failure(assigned, observed).filter(|_| ended.stopped) {
+    let hook_failure = post_start_failure(assigned, container, &ended, observed).filter(|_| status::unhealthy(container).is_none());
+    let status = match hook_failure.or_else(|| readiness::failure(assigned, observed).filter(|_| ended.stopped)) {
         Some(failure) => TaskStatus { exit_code: status.exit_code, local_restarts: status.local_restarts, ..failure },
         None => observed.requests.with_warning(status),
     };
-    let by_user = ended.stopped && status::unhealthy(container).is_none();
-    if is_unwanted || by_user || observed.started != Started::ThisBoot {
+    if is_unwanted || observed.started != Started::ThisBoot || observed.awaited_primary.is_some() {
+        return (status, Action::Wait);
+    }
+    if ended.stopped && observed.has_lost_namespace && observed.rival.is_none() {
+        return (status, Action::Restart);
+    }
+    let by_user = ended.stopped && status::unhealthy(container).is_none() && !matches!(observed.post_start, PostStart::Ended(Err(_)));
+    if by_user {
         return (status, Action::Wait);
     }
     let run = EndedRun { failed: status.state() == TaskState::Failed, duration: ended.duration, restarts: status.local_restarts };
@@ -208,16 +274,24 @@ fn without_run(assigned: &Assigned, observed: &Observed) -> (TaskStatus, Action)
         // With a marker, the daemon ended between writing it and the start.
         (Some(TaskRun::Created), _) if !has_run && task.desired_state() == TaskState::Ready => status::plain(TaskState::Ready),
         (Some(TaskRun::Created), _) if !has_run && assigned.confirmed => return first_start(observed),
-        (None, Started::Never) if !has_run && assigned.confirmed => return (status::plain(TaskState::Preparing), Action::Prepare),
+        (None, Started::Never) if !has_run && assigned.confirmed => return preparation(observed),
         (Some(TaskRun::Created), _) | (_, Started::Never) if !has_run => status::plain(TaskState::Accepted),
         _ => status::failed("its container was removed", "use `rconctl service scale` or `rconctl service rm` to stop tasks"),
     };
     (status, Action::Wait)
 }
 
+fn preparation(observed: &Observed) -> (TaskStatus, Action) {
+    match &observed.awaited_primary {
+        Some(service) => (status::waiting_for_primary(TaskState::Preparing, service), Action::Wait),
+        None => (status::plain(TaskState::Preparing), Action::Prepare),
+    }
+}
+
 fn first_start(observed: &Observed) -> (TaskStatus, Action) {
-    match &observed.rival {
-        Some(container) => (status::waiting_for(container), Action::WaitFor(SLOT_POLL)),
-        None => (status::plain(TaskState::Starting), Action::Start),
+    match (&observed.awaited_primary, &observed.rival) {
+        (Some(service), _) => (status::waiting_for_primary(TaskState::Starting, service), Action::Wait),
+        (None, Some(container)) => (status::waiting_for(container), Action::WaitFor(SLOT_POLL)),
+        (None, None) => (status::plain(TaskState::Starting), Action::Start),
     }
 }

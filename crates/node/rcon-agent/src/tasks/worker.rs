@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rcon_membership::limits;
-use rcon_operations::TaskRun;
-use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_operations::{Primary, TaskRun};
+use rcon_proto::v1::{self, TaskState, TaskStatus};
 use rcon_session::reports::Statuses;
 use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::{
@@ -14,13 +14,15 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
+    background::Background,
     checks::Checks,
     executor::Executor,
     in_flight::Requests,
-    inputs::{Assigned, Assignment, Observed},
+    inputs::{Assigned, Assignment, Observed, PostStart},
     markers::Started,
     readiness::{self, Readiness},
     request::container_request,
+    sidecars,
     slots::{Footprint, Occupant},
     sockets::Sockets,
     status,
@@ -42,6 +44,9 @@ pub struct Worker {
     awaited_ports: BTreeSet<u32>,
     sockets_read: Instant,
     checks: Checks,
+    background: Background,
+    /// Kept for a task that leaves the assignments while it runs.
+    template: Option<Arc<v1::Template>>,
     start_noticed: Option<Instant>,
     withdrawal_noticed: Option<Instant>,
     release_noticed: Option<Instant>,
@@ -64,6 +69,8 @@ impl Worker {
             awaited_ports: BTreeSet::new(),
             sockets_read: Instant::now(),
             checks: Checks::default(),
+            background: Background::default(),
+            template: None,
             start_noticed,
             withdrawal_noticed: None,
             release_noticed,
@@ -127,6 +134,25 @@ impl Worker {
         self.observed.rival =
             footprint.filter(|_| may_start).and_then(|footprint| occupancy.rival(&footprint, &self.executor.operations.volumes));
         self.check(assignment);
+        if let Assignment::Assigned(assigned) = assignment {
+            self.template = Some(assigned.template.clone());
+            self.observe_primaries(assigned);
+        }
+        if running.is_some() {
+            self.background.watch_volumes(&self.executor.operations, self.id, &self.observed);
+        }
+    }
+
+    fn observe_primaries(&mut self, assigned: &Assigned) {
+        let Some(spec) = &assigned.template.task else { return };
+        let (primaries, run) = (self.primaries(assigned), self.observed.container.as_ref().map(|container| &container.run));
+        self.observed.awaited_primary = sidecars::awaited(spec, &primaries, run).map(str::to_owned);
+        self.observed.has_lost_namespace = sidecars::has_lost_namespace(spec, &primaries);
+    }
+
+    fn primaries(&self, assigned: &Assigned) -> Vec<Primary> {
+        let ids = assigned.task.primary_task_ids.iter().filter_map(|id| TaskId::from_slice(id).ok());
+        ids.filter_map(|primary| self.executor.operations.containers.primary(self.id, primary)).collect()
     }
 
     /// Keeps a request open for each route that the task has yet to answer, unless it is about to stop.
@@ -156,7 +182,9 @@ impl Worker {
                     .map(|request| Arc::new(Footprint::of_container(&request)));
             };
             let node = self.executor.ledger.current().node.clone().unwrap_or_default();
-            self.footprint = Footprint::of_task(&assigned.template, &assigned.task, &node).map(Arc::new);
+            let created = self.executor.operations.containers.task_request(self.id).unwrap_or_default();
+            let footprint = Footprint::of_task(&assigned.template, &assigned.task, &node);
+            self.footprint = footprint.map(|footprint| Arc::new(footprint.with_mounts_of(&created)));
         }
         self.footprint.clone()
     }
@@ -204,11 +232,15 @@ impl Worker {
                         .await?;
                     self.executor.operations.volumes.check_restart(&assigned.template.service_name, &assigned.task).await?;
                 }
-                info!("no manager has recorded the task's exit; restarting it in place");
+                if self.observed.has_lost_namespace {
+                    info!("the task's primary was restarted; restarting it in place");
+                } else {
+                    info!("no manager has recorded the task's exit; restarting it in place");
+                }
                 (self.exit_noticed, self.observed.outcome) = (None, None);
                 self.observed.answers.clear();
                 if self.deliver_secrets().await? {
-                    self.executor.start(self.id).await?;
+                    self.start_container().await?;
                 }
             }
             Action::ReadSockets { pid, pause } => {
@@ -225,6 +257,18 @@ impl Worker {
                 if let Some((assigned, sockets)) = self.release_noticed.and_then(|_| self.assigned()).zip(self.observed.sockets.as_ref()) {
                     self.observed.requests.observe(&assigned, sockets, self.observed.since_release);
                 }
+            }
+            Action::PostStart => {
+                if let Some(assigned) = self.assigned() {
+                    self.background.run_post_start(&self.executor.operations, self.id, assigned.post_start());
+                }
+                self.changed().await;
+            }
+            Action::CheckVolumes => {
+                if let Some(container) = &self.observed.container {
+                    self.background.check_volumes(&self.executor.operations, self.id, container, Duration::ZERO);
+                }
+                self.changed().await;
             }
             Action::Stop => self.stop().await?,
             Action::StopUnrecorded => {
@@ -244,8 +288,18 @@ impl Worker {
 
     /// Keeps observing meanwhile: if the service is removed during a long stop, other workers must learn that its slot is gone.
     async fn stop(&mut self) -> Result<(), Failure> {
-        let executor = self.executor.clone();
-        let mut stopped = Box::pin(executor.operations.containers.stop_task(self.id));
+        self.background.cancel_post_start();
+        if matches!(self.observed.post_start, PostStart::Pending) {
+            self.observed.post_start = PostStart::Unknown;
+        }
+        let (id, containers) = (self.id, self.executor.operations.containers.clone());
+        let hooks = self.template.as_ref().and_then(|template| Some(template.task.as_ref()?.pre_stop.clone())).unwrap_or_default();
+        let mut stopped = Box::pin(async move {
+            if let Err(failure) = containers.run_pre_stop(id, &hooks).await {
+                warn!(%failure, "stopping the task without the rest of its pre_stop hooks");
+            }
+            containers.stop_task(id).await
+        });
         loop {
             tokio::select! {
                 result = &mut stopped => return result,
@@ -270,7 +324,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Waits for a change of the assignment or the container, or for the end of a check.
+    /// Waits for a change of the assignment or the container, or for the end of a check or of hooks.
     async fn changed(&mut self) {
         let has_runner = tokio::select! {
             changed = self.assignment.changed() => changed.is_ok(),
@@ -278,6 +332,7 @@ impl Worker {
                 self.observed.answers.insert(port, answer);
                 true
             }
+            () = self.background.ended(&mut self.observed) => true,
         };
         if !has_runner {
             // The runner has ended, and is about to abort this worker.
@@ -297,8 +352,12 @@ impl Worker {
         let node = self.executor.ledger.current().node.clone().unwrap_or_default();
         let mut request = container_request(&assigned.template, &assigned.task, &node)?;
         let mut assignment = self.assignment.clone();
-        let image = tokio::select! {
-            image = self.executor.fetch_image(self.id, &request.image, &request.platform) => image?,
+        let fetch = async {
+            let image = self.executor.fetch_image(self.id, &request.image, &request.platform).await?;
+            Ok::<_, Failure>((image, self.executor.fetch_seeds(self.id, &assigned.template).await?))
+        };
+        let (image, seeds) = tokio::select! {
+            fetched = fetch => fetched?,
             _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
         };
         (request.image, self.observed.image_warning) = (image.reference, image.warning);
@@ -306,7 +365,8 @@ impl Worker {
             return Ok(());
         }
         request.mounts.extend(self.executor.secret_mounts(self.id, assigned.template.secrets()).await?);
-        self.executor.operations.volumes.prepare_for(&assigned.task).await?;
+        sidecars::join(&mut request, &self.primaries(&assigned))?;
+        Box::pin(self.executor.operations.volumes.prepare_mounts(&assigned.template, &assigned.task, &mut request, &seeds)).await?;
         self.executor.create(self.id, request).await?;
         self.deliver_secrets().await.map(drop)
     }
@@ -353,7 +413,16 @@ impl Worker {
         if !is_wanted(&self.assignment.borrow()) {
             return Ok(());
         }
-        self.executor.start(self.id).await
+        self.start_container().await
+    }
+
+    async fn start_container(&mut self) -> Result<(), Failure> {
+        self.executor.start(self.id).await?;
+        self.background.cancel_post_start();
+        if self.assigned().is_some_and(|assigned| !assigned.post_start().is_empty()) {
+            self.observed.post_start = PostStart::Pending;
+        }
+        Ok(())
     }
 }
 

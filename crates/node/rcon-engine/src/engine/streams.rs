@@ -161,6 +161,7 @@ impl Inner {
             tty: request.tty,
             stdin: request.stdin,
             size: request.size.map(window),
+            key: request.key,
         };
         let name = container.name();
         let refused = |error| match error {

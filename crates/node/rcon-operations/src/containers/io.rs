@@ -76,5 +76,6 @@ pub(super) fn exec_request(head: v1::ExecHead) -> ExecRequest {
         privileged: head.privileged,
         stdin: head.stdin,
         size: head.size.map(streams::window),
+        key: None,
     }
 }

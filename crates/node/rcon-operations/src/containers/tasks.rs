@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream::BoxStream};
-use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal};
+use rcon_engine::{
+    ContainerState, EngineError, Exit, Health, IpcNamespace, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal,
+};
 use rcon_netplan::PublishedPort;
 use rcon_networking::{
     attachments::{Reach, Requested},
@@ -33,6 +35,25 @@ pub struct TaskContainer {
     pub health: Option<Health>,
     /// Its published ports, while it runs.
     pub ports: Vec<PublishedPort>,
+    /// Whether it mounts a volume, named or anonymous.
+    pub has_volumes: bool,
+}
+
+/// The container of a task that a sidecar names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Primary {
+    /// Its id.
+    pub container: ContainerId,
+    /// The name of its service.
+    pub service: String,
+    /// Whether its process runs.
+    pub is_running: bool,
+    /// Whether its process has ended.
+    pub has_ended: bool,
+    /// Whether it was restarted in place after the sidecar's last start.
+    pub is_restarted: bool,
+    /// Whether other containers may join its IPC namespace.
+    pub shares_ipc: bool,
 }
 
 /// One run of a task's container.
@@ -85,7 +106,7 @@ impl Containers {
         Ok(())
     }
 
-    /// Removes the container of a task with its anonymous volumes.
+    /// Removes the container of a task with its unchanged anonymous volumes.
     pub async fn remove_task(&self, task: TaskId) -> Result<(), Failure> {
         match self.engine.remove(ContainerId::of_task(task), false, true).await {
             Ok(()) | Err(EngineError::Unknown(_)) => Ok(()),
@@ -102,7 +123,7 @@ impl Containers {
     pub fn task_container(&self, task: TaskId) -> Option<TaskContainer> {
         let id = ContainerId::of_task(task);
         let Ok(record) = self.engine.inspect(id) else {
-            let unrecorded = TaskContainer { run: TaskRun::Unrecorded, starts: 1, health: None, ports: Vec::new() };
+            let unrecorded = TaskContainer { run: TaskRun::Unrecorded, starts: 1, health: None, ports: Vec::new(), has_volumes: false };
             return self.engine.is_running_without_record(id).then_some(unrecorded);
         };
         let run = match (record.state, record.pid, record.exit) {
@@ -115,7 +136,22 @@ impl Containers {
             (_, None, None) => TaskRun::Created,
         };
         let health = record.health_check.map(|_| record.health);
-        Some(TaskContainer { run, starts: record.run, health, ports: self.networking.ports(record.id) })
+        let has_volumes = record.mounts.iter().any(|point| point.volume().is_some());
+        Some(TaskContainer { run, starts: record.run, health, ports: self.networking.ports(record.id), has_volumes })
+    }
+
+    /// The container of the task `primary`, if there is one.
+    pub fn primary(&self, sidecar: TaskId, primary: TaskId) -> Option<Primary> {
+        let record = self.engine.inspect(ContainerId::of_task(primary)).ok()?;
+        let joined_ms = self.engine.inspect(ContainerId::of_task(sidecar)).ok().and_then(|own| own.started_ms);
+        Some(Primary {
+            container: record.id,
+            service: record.labels.get(SERVICE_NAME_LABEL)?.clone(),
+            is_running: record.state == ContainerState::Running,
+            has_ended: record.exit.is_some() && !record.is_alive(),
+            is_restarted: record.run > 1 && joined_ms.is_some() && record.started_ms > joined_ms,
+            shares_ipc: record.security.ipc == IpcNamespace::Shareable,
+        })
     }
 
     /// The labels and mounts of a task's container, as the request that created it had them.

@@ -139,7 +139,9 @@ impl Shim {
     fn conclude_exec(&mut self, number: u64) {
         let Some(exec) = self.execs.get(&number).filter(|exec| exec.streams.drained()) else { return };
         let (client, exit) = (exec.client, exec.exit.clone());
-        self.execs.remove(&number);
+        if exec.key.is_none() {
+            self.execs.remove(&number);
+        }
         if let Some(exit) = exit
             && self.clients.get(&client).is_some_and(|client| client.role == Role::Exec(number))
         {

@@ -20,7 +20,7 @@ use nix::{
     },
 };
 use oci_spec::runtime::{LinuxIdMapping, Process};
-use rcon_oci::shim::{ExitRecord, LogTarget, MAX_DATA_BYTES, Readiness, RunDirectory, ShimOptions, ShimStatus};
+use rcon_oci::shim::{ExitRecord, KEPT_OUTPUT_BYTES, LogTarget, MAX_DATA_BYTES, Readiness, RunDirectory, ShimOptions, ShimStatus};
 
 use super::{
     client::{Client, Role},
@@ -54,6 +54,10 @@ pub struct Exec {
     pub started_at_ns: u64,
     /// How it ended; its output may not be read yet.
     pub exit: Option<ExitRecord>,
+    /// With a key it is kept after its end, for a later request with that key.
+    pub key: Option<String>,
+    /// The end of its output, if it has a key.
+    pub kept_output: Vec<u8>,
 }
 
 /// A command of the OCI runtime that is being executed.
@@ -362,6 +366,10 @@ impl Shim {
         let stream = output.stream;
         match output.read(buffer) {
             Chunk::Data(len) => {
+                if exec.key.is_some() {
+                    exec.kept_output.extend_from_slice(&buffer[len.saturating_sub(KEPT_OUTPUT_BYTES)..len]);
+                    exec.kept_output.drain(..exec.kept_output.len().saturating_sub(KEPT_OUTPUT_BYTES));
+                }
                 // Of a client that is gone, the output is dropped: its process goes on.
                 if let Some(client) = self.clients.get_mut(&exec.client).filter(|client| client.role == Role::Exec(number)) {
                     client.output(stream, &buffer[..len]);

@@ -9,6 +9,7 @@ use nix::{
 };
 use oci_spec::runtime::{BoxBuilder, Process, UserBuilder};
 use rcon_oci::capabilities_of;
+use rcon_oci::log::LogStream;
 use rcon_oci::shim::{ExecProcess, Frame, PROTOCOL_VERSION, Request, Response, ShimState, ShimStatus, StreamSet, WindowSize};
 use rcon_types::{Failure, FailureKind};
 
@@ -254,6 +255,9 @@ impl Shim {
     }
 
     fn exec(&mut self, number: u64, wanted: &ExecProcess) {
+        if let Some((&known, _)) = self.execs.iter().find(|(_, exec)| exec.key.is_some() && exec.key == wanted.key) {
+            return self.take_over_exec(number, known);
+        }
         if self.status != ShimStatus::Running || self.first_ended.is_some() {
             return self.respond(number, &refuse(FailureKind::FailedPrecondition, "the container is not running"));
         }
@@ -269,6 +273,18 @@ impl Shim {
             }
             Err(failure) => self.respond(number, &Response::Failed { failure, exit_code: None }),
         }
+    }
+
+    fn take_over_exec(&mut self, number: u64, exec_number: u64) {
+        let (Some(exec), Some(client)) = (self.execs.get_mut(&exec_number), self.clients.get_mut(&number)) else { return };
+        // Without a process id it is still being started, and the end of that job answers.
+        client.role = if exec.pid.is_some() { Role::Exec(exec_number) } else { Role::Busy };
+        if let Some(pid) = exec.pid {
+            client.respond(&Response::ExecStarted { pid });
+            client.output(LogStream::Stdout, &exec.kept_output);
+        }
+        let previous = std::mem::replace(&mut exec.client, number);
+        self.break_off(previous);
     }
 
     fn begin_exec(&mut self, client: u64, wanted: &ExecProcess) -> Result<(i32, Exec), Failure> {
@@ -290,7 +306,8 @@ impl Shim {
         let console_socket = starting.console.as_ref().map(|console| console.path().to_owned());
         let files = CallFiles { pid_file: starting.pid_file.clone(), console_socket };
         let call = self.runtime.exec(&starting.process_file, &files, ends).map_err(|error| error.failure())?;
-        let exec = Exec { client, pid: None, streams, starting: Some(starting), started_at_ns: now_ns(), exit: None };
+        let (key, kept_output) = (wanted.key.clone(), Vec::new());
+        let exec = Exec { client, pid: None, streams, starting: Some(starting), started_at_ns: now_ns(), exit: None, key, kept_output };
         Ok((call.as_raw(), exec))
     }
 

@@ -211,6 +211,7 @@ pub fn exec_process(args: &[&str]) -> ExecProcess {
         tty: false,
         stdin: false,
         size: None,
+        key: None,
     }
 }
 

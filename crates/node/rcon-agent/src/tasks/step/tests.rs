@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use super::*;
 use crate::{
     limits::{LISTENER_POLL, LOCAL_RESTART_AFTER, MISSING_PORT_POLL, TASK_LISTEN},
-    tasks::{Answer, Reply, Sockets},
+    tasks::{Answer, Reply, Sockets, VolumeCheck},
 };
 
 const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
@@ -20,6 +20,7 @@ struct Case {
     ports: Vec<v1::ServicePort>,
     routes: Vec<v1::Route>,
     network_ids: Vec<rcon_proto::Bytes>,
+    post_start: Vec<v1::Hook>,
     observed: Observed,
 }
 
@@ -27,10 +28,10 @@ impl Case {
     fn new(logged: TaskState, desired: TaskState, run: Option<TaskRun>) -> Self {
         let starts = u32::from(!matches!(run, None | Some(TaskRun::Created)));
         let started = if starts == 0 { Started::Never } else { Started::ThisBoot };
-        let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new() });
+        let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new(), has_volumes: false });
         let observed = Observed::new(container, started);
         let task = v1::Task { desired_state: desired.into(), status: Some(status::plain(logged)), ..Default::default() };
-        Self { task, confirmed: true, ports: Vec::new(), routes: Vec::new(), network_ids: Vec::new(), observed }
+        Self { task, confirmed: true, ports: Vec::new(), routes: Vec::new(), network_ids: Vec::new(), post_start: Vec::new(), observed }
     }
 
     fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -48,8 +49,8 @@ impl Case {
 
     fn step(&self) -> Step {
         let restart = Some(v1::TaskRestartPolicy { delay_ms: Some(0), ..Default::default() });
-        let template =
-            v1::Template { task: Some(v1::TaskSpec { restart, stop_drain_ms: 1000, ..Default::default() }), ..Default::default() };
+        let spec = v1::TaskSpec { restart, stop_drain_ms: 1000, post_start: self.post_start.clone(), ..Default::default() };
+        let template = v1::Template { task: Some(spec), ..Default::default() };
         let template = v1::Template { endpoint: Some(v1::EndpointSpec { ports: self.ports.clone(), ..Default::default() }), ..template };
         let template = v1::Template { network_ids: self.network_ids.clone(), routes: self.routes.clone(), ..template };
         let assigned = Assigned { task: Arc::new(self.task.clone()), template: Arc::new(template), confirmed: self.confirmed };
@@ -428,4 +429,73 @@ fn a_job_that_renews_a_certificate_is_complete_only_when_that_is_stored() {
         let Step { status, action } = step(&Assignment::Assigned(assigned), &case.observed);
         assert_eq!((status.map(|status| status.state()), action == Action::StoreCertificate), (state, state.is_none()));
     }
+}
+
+fn with_volume(case: Case) -> Case {
+    case.with(|case| case.observed.container.as_mut().unwrap().has_volumes = true)
+}
+
+fn checked(case: Case, is_changed: bool) -> Case {
+    let volumes = vec![v1::AnonymousVolume { name: "random".into(), target: "/data".into(), is_changed }];
+    with_volume(case).with(|case| case.observed.volume_check = Some(VolumeCheck::new(case.observed.container.as_ref().unwrap(), volumes)))
+}
+
+#[test]
+fn the_first_running_status_and_the_last_status_wait_for_a_check_of_the_volumes() {
+    let changes = |case: Case| Vec::from_iter(case.step().status.unwrap().anonymous_volumes.iter().map(|volume| volume.is_changed));
+    assert_eq!(with_volume(assigned(Some(RUNNING))).next(), (Some(TaskState::Starting), Action::CheckVolumes));
+    let running = checked(assigned(Some(RUNNING)), false).with(|case| case.task.status = case.step().status);
+    assert_eq!((running.task.state(), changes(running.clone())), (TaskState::Running, vec![false]));
+    assert_eq!(changes(running.clone().with(|case| case.observed.volume_check = None)), [false], "a new daemon keeps what is logged");
+    let ended = running.with(|case| case.observed.container.as_mut().unwrap().run = exited(0, false));
+    let rebooted = with_volume(assigned(Some(TaskRun::Created))).with(|case| case.observed.started = Started::EarlierBoot);
+    for case in [ended.clone(), ended.with(|case| case.observed.volume_check = None), rebooted] {
+        assert_eq!(case.next(), (None, Action::CheckVolumes));
+        assert_eq!(changes(checked(case, true)), [true]);
+    }
+}
+
+fn hooked(case: Case, state: PostStart) -> Case {
+    case.with(|case| (case.post_start, case.observed.post_start) = (vec![v1::Hook::default()], state))
+}
+
+#[test]
+fn a_run_serves_only_after_its_post_start_hooks() {
+    let (waits, runs) = ((Some(TaskState::Starting), Action::PostStart), (Some(TaskState::Running), Action::Wait));
+    assert_eq!([PostStart::Unknown, PostStart::Pending].map(|state| hooked(assigned(Some(RUNNING)), state).next()), [waits; 2]);
+    assert_eq!(hooked(assigned(Some(RUNNING)), PostStart::Ended(Ok(()))).next(), runs);
+    let after_daemon_restart = hooked(serving(Some(RUNNING)), PostStart::Unknown);
+    assert_eq!(after_daemon_restart.next(), runs);
+    assert_eq!(after_daemon_restart.with(|case| case.observed.container.as_mut().unwrap().starts = 2).next(), waits);
+    let unwanted = hooked(Case::new(TaskState::Assigned, TaskState::Shutdown, Some(RUNNING)), PostStart::Pending);
+    assert_eq!(unwanted.sockets(80, 0).next(), (Some(TaskState::Starting), Action::Stop));
+}
+
+#[test]
+fn a_failed_post_start_hook_fails_the_task_whatever_its_exit_code() {
+    let failed = PostStart::Ended(Err(rcon_types::Failure::new(rcon_types::FailureKind::FailedPrecondition, "no table")));
+    let error = |run, state| hooked(assigned(Some(run)), state).step().status.unwrap().error;
+    assert_eq!(hooked(assigned(Some(RUNNING)), failed.clone()).next(), (None, Action::Stop));
+    assert_eq!(
+        hooked(assigned(Some(exited(0, true))), failed.clone()).next(),
+        (Some(TaskState::Failed), Action::WaitFor(LOCAL_RESTART_AFTER))
+    );
+    assert_eq!([exited(143, true), exited(0, false)].map(|run| error(run, failed.clone())), ["no table"; 2]);
+    assert_eq!(error(exited(3, false), failed), "task: non-zero exit (3)");
+    assert!(error(exited(0, true), PostStart::Unknown).contains("post_start"));
+    assert_eq!(hooked(assigned(Some(exited(0, false))), PostStart::Pending).next(), (None, Action::PostStart));
+}
+
+#[test]
+fn a_sidecar_waits_for_its_primary_and_follows_its_restart() {
+    let waiting = |case: Case| case.with(|case| case.observed.awaited_primary = Some("vpn".to_owned()));
+    for run in [None, Some(TaskRun::Created)] {
+        let Step { status, action } = waiting(assigned(run)).step();
+        assert_eq!((status.unwrap().error.as_str(), action), ("waiting for the container of service vpn", Action::Wait));
+    }
+    assert_eq!(waiting(serving(Some(exited(1, false)))).with(|case| case.observed.since_exit = Duration::MAX).next().1, Action::Wait);
+    let lost = |case: Case| case.with(|case| case.observed.has_lost_namespace = true);
+    assert_eq!(lost(serving(Some(RUNNING))).next(), (None, Action::Stop));
+    assert_eq!(lost(serving(Some(exited(143, true)))).next(), (None, Action::Restart));
+    assert_eq!(lost(stopping(Some(exited(143, true)))).next(), (Some(TaskState::Shutdown), Action::Wait));
 }
