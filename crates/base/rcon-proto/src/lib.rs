@@ -32,6 +32,7 @@ pub mod replication;
 pub mod routes;
 mod saved_service;
 pub mod secrets;
+pub mod seeds;
 mod service_field;
 pub mod services;
 pub mod sidecars;

@@ -1,6 +1,6 @@
 //! The way to the agent: one channel over its unix socket or ssh, opened when first used. Every request has the deadline of its method.
 
-use std::future::Future;
+use std::{future::Future, path::Path, sync::Arc};
 
 use crate::{
     endpoint::{Endpoint, ssh},
@@ -26,38 +26,45 @@ pub struct Agent {
     channel: Channel,
     /// Whether calls about containers go to another node.
     is_forwarded: bool,
+    /// Where it listens, if that is on this machine.
+    socket: Option<Arc<Path>>,
 }
 
 impl Agent {
     /// The agent at `endpoint`; nothing is opened yet.
     pub fn new(endpoint: &Endpoint) -> Self {
-        Self::over(match endpoint {
-            Endpoint::Socket(path) => rcon_rpc::connect_unix(path),
-            Endpoint::Ssh(destination) => ssh::connect(destination.clone()),
-            Endpoint::Managers(managers) => managers.clone().connect(),
-        })
+        match endpoint {
+            Endpoint::Socket(path) => Self { socket: Some(path.as_path().into()), ..Self::over(rcon_rpc::connect_unix(path)) },
+            Endpoint::Ssh(destination) => Self::over(ssh::connect(destination.clone())),
+            Endpoint::Managers(managers) => Self::over(managers.clone().connect()),
+        }
     }
 
     /// The agent at the other end of `channel`.
     pub fn over(channel: Channel) -> Self {
-        Self { channel, is_forwarded: false }
+        Self { channel, is_forwarded: false, socket: None }
     }
 
     /// This agent as a manager that forwards calls about containers, their files and their images to `node`.
     pub fn on(&self, node: &str) -> Result<Self, Report> {
         let channel = self.channel.forwarded_to(node).filter(|_| !node.is_empty());
         let channel = channel.ok_or_else(|| invalid(format!("`{node}` is not the name or id of a node")))?;
-        Ok(Self { channel, is_forwarded: true })
+        Ok(Self { channel, is_forwarded: true, socket: None })
     }
 
     /// This agent, also if its daemon has another format. Only for the steps of an upgrade or a restore.
     pub fn for_any_format(&self) -> Self {
-        Self { channel: self.channel.for_any_format(), ..*self }
+        Self { channel: self.channel.for_any_format(), ..self.clone() }
     }
 
     /// Whether this came from [`Agent::on`].
     pub const fn is_forwarded(&self) -> bool {
         self.is_forwarded
+    }
+
+    /// Its socket, unless it is reached over ssh.
+    pub fn socket(&self) -> Option<&Path> {
+        self.socket.as_deref()
     }
 
     /// The connection, for code that makes its own clients.

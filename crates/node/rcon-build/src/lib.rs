@@ -16,7 +16,7 @@ pub mod syntax;
 pub mod transfer;
 
 pub use failure::{BuildFailure, Cause};
-pub use planner::{NeededImage, Planned, Planner};
+pub use planner::{NeededImage, Planned, Planner, git_context};
 pub use platform::{architecture, emulator};
 use rcon_types::{Failure, FailureKind};
 pub use request::{check, is_ignored};

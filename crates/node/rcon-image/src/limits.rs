@@ -91,8 +91,6 @@ pub const XZ_MEMORY_KIB: u32 = 256 * 1024;
 pub const RESOLVE_REGISTRY: Duration = Duration::from_secs(150);
 /// How long it then waits for the image's platforms.
 pub const RESOLVE_PLATFORMS: Duration = Duration::from_secs(60);
-/// How long a deploy waits for the volumes that an image declares. They are needed only for a warning.
-pub const DECLARED_VOLUMES: Duration = Duration::from_secs(5);
 /// How long a task waits for a tag's digest before a copy in the cluster stands in.
 pub const TASK_TAG_LOOKUP: Duration = Duration::from_secs(60);
 /// Most manifests and configurations that are kept in memory for names that were resolved.

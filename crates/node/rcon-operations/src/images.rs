@@ -15,11 +15,11 @@ use rcon_compat::image::Shown;
 use rcon_engine::Engine;
 use rcon_image::{
     Image, ImageName, ImportRequest, OtherPlatforms, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository,
-    Transfers,
+    Retention, Transfers,
 };
 use rcon_membership::membership::Membership;
 use rcon_peers::blobs::ImageCopies;
-use rcon_proto::v1;
+use rcon_proto::{seeds, v1};
 use rcon_session::events::EventLog;
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
@@ -54,11 +54,14 @@ impl Images {
             changes: head.changes,
             message: head.message,
             platform: platform(&head.platform)?,
+            retention: if head.is_seed { Retention::starting_now() } else { Retention::Kept },
         };
         let imported = archive::with_reader(upload, |reader| self.engine.import_image(asked, reader)).await?;
         let name = imported.reference.as_ref().map_or_else(|| imported.id.to_string(), ToString::to_string);
         self.record_event("import", imported.id.to_string(), name);
-        Ok(v1::ImportResponse { id: imported.id.to_string(), reference: imported.reference.map(|r| r.to_string()).unwrap_or_default() })
+        let (id, reference) = (imported.id.to_string(), imported.reference.map(|r| r.to_string()).unwrap_or_default());
+        let digest = self.engine.images().resolve(&id).map_err(|error| error.failure())?.pinned_manifest().to_string();
+        Ok(v1::ImportResponse { id, reference, digest })
     }
 
     /// Loads the images of a Docker or OCI archive.
@@ -110,19 +113,16 @@ impl Images {
         }))
     }
 
-    /// The paths of an image's `VOLUME` instructions; none if the image is not found in time.
-    pub async fn declared_volumes(&self, asked: v1::DeclaredVolumesRequest) -> Result<Vec<String>, Failure> {
-        if let Ok(image) = self.engine.images().resolve(&asked.image) {
-            return Ok(image.defaults.volumes.clone());
-        }
-        let name: ImageName = asked.image.parse().map_err(bad_name)?;
-        let credentials = transfers::credentials(asked.credentials);
-        Ok(self.transfers.declared_volumes(&name, credentials.as_ref(), asked.offline).await.unwrap_or_default())
-    }
-
     /// Makes sure that this node has a task's image, and returns the reference to create the container from. A missing image is fetched
     /// from other nodes, or else from its registry. Concurrent calls for one image share one transfer. An empty `platform` is this host's.
+    /// A seed comes only from nodes, whatever its platform is.
     pub async fn ensure(&self, image: &str, platform: &str, credentials: Option<v1::RegistryCredentials>) -> Result<String, Failure> {
+        if seeds::is_seed(image) {
+            let lost = |failure: Failure| {
+                failure.during("could not fetch the files of a relative bind").hint("deploy the stack again, which uploads lost files")
+            };
+            return Box::pin(self.copies.keep(&image.parse().map_err(bad_name)?)).await.map(|()| image.to_owned()).map_err(lost);
+        }
         let platform = self::platform(platform)?;
         if let Ok(found) = self.engine.images().resolve_for(image, platform.as_ref()) {
             self.record_task_use(&found).await;

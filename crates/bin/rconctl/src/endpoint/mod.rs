@@ -3,6 +3,7 @@
 mod address;
 pub mod contexts;
 pub mod failover;
+pub mod same_host;
 pub mod ssh;
 
 use std::{env, ffi::OsStr, path::Path};

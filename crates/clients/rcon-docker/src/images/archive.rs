@@ -25,6 +25,7 @@ pub(super) async fn import(call: &Call, body: Body) -> ApiResult {
         changes: call.query.all("changes").filter(|change| !change.trim().is_empty()).map(str::to_owned).collect(),
         message: call.query.get("message").map_or_else(|| format!("Imported from {}", without_secrets(source)), str::to_owned),
         platform: call.query.text("platform"),
+        is_seed: false,
     };
     let mut lines = Vec::new();
     let archive = if source == "-" {

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::v1;
+use rcon_proto::{seeds::is_seed, v1};
 use rcon_rpc::{Channel, status_to_failure, v1::images_client::ImagesClient};
 use rcon_rules::text::printable;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, registry::ImageParts};
 use tokio::time::timeout;
 
-use super::{choice::image_of, concurrently};
+use super::concurrently;
 use crate::{limits::LOADED_IMAGE_SEARCH, shared::Shared};
 
 /// Copies those new images of `specs` that no registry has to the managers. It fails if one of them is gone that a deploy has built,
@@ -31,11 +31,12 @@ pub(crate) async fn secure(
 /// The pinned images that their services do not have yet, each with whether it is known that only nodes have it.
 fn new_images(before: &State, specs: &[&v1::ServiceSpec], local: &BTreeSet<String>) -> BTreeSet<(String, bool)> {
     let is_local = |image: &str| ImageParts::of(image).digest.is_some_and(|digest| local.contains(digest));
-    let current = |name: &str| image_of(before.spec_named(name)?);
     let mut images = BTreeSet::new();
     for spec in specs {
-        let image = image_of(spec).filter(|image| image.contains('@') && Some(*image) != current(&spec.name));
-        images.extend(image.map(|image| (image.to_owned(), spec.has_built_image || is_local(image))));
+        let current = before.spec_named(&spec.name).and_then(|current| current.task.as_ref());
+        let is_new = |image: &&str| image.contains('@') && !current.into_iter().flat_map(v1::TaskSpec::images).any(|old| old == *image);
+        let new = spec.task.iter().flat_map(v1::TaskSpec::images).filter(is_new);
+        images.extend(new.map(|image| (image.to_owned(), spec.has_built_image || is_seed(image) || is_local(image))));
     }
     images
 }

@@ -6,7 +6,6 @@
 mod choice;
 mod copies;
 mod node;
-mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,26 +47,11 @@ pub(crate) async fn pin(
     let node = Node::new(shared.daemon(), state, &queries);
     let found = concurrently(queries, |query| node.find(query)).await;
 
-    let (mut results, mut volume_queries) = (Vec::new(), Vec::new());
-    for (service, wanted) in services.iter_mut().zip(&wanted) {
-        let (Some(wanted), Some(spec)) = (wanted, service.spec.as_mut()) else {
-            results.push(Ok(Pinned::default()));
-            volume_queries.push(None);
-            continue;
-        };
-        let result = wanted.apply(spec, wanted.lookup().and_then(|query| found.get(&query)));
-        volume_queries.push(wanted.volume_lookup(spec).filter(|_| result.as_ref().is_ok_and(|pinned| !pinned.needs_build)));
-        results.push(result);
-    }
-
-    let queries: BTreeSet<Query> = volume_queries.iter().flatten().cloned().collect();
-    let declared = concurrently(queries, |query| node.declared_volumes(query)).await;
-    for ((service, query), result) in services.iter().zip(&volume_queries).zip(&mut results) {
-        if let (Some(spec), Some(paths), Ok(pinned)) = (&service.spec, query.as_ref().and_then(|query| declared.get(query)), result) {
-            pinned.warnings.extend(volumes::warnings(spec, paths));
-        }
-    }
-    results
+    let apply = |(service, wanted): (&mut v1::DesiredService, &Option<Wanted<'_>>)| match (wanted, service.spec.as_mut()) {
+        (Some(wanted), Some(spec)) => wanted.apply(spec, wanted.lookup().and_then(|query| found.get(&query))),
+        _ => Ok(Pinned::default()),
+    };
+    services.iter_mut().zip(&wanted).map(apply).collect()
 }
 
 /// The image that one service asks for.
@@ -132,21 +116,10 @@ impl<'a> Wanted<'a> {
         let local_digest = ImageParts::of(&image.reference).digest.filter(|_| image.is_local_build).map(str::to_owned);
         Ok(Pinned { needs_build: false, local_digest, warnings: image.apply(spec, current.as_ref()) })
     }
-
-    /// None if the service gets no warning about its image's volumes. Scaling does not repeat them.
-    fn volume_lookup(&self, spec: &v1::ServiceSpec) -> Option<Query> {
-        let image = volumes::image_to_check(spec)?;
-        let is_scaled = |before: &v1::ServiceSpec| {
-            before.replicas != spec.replicas && image_of(before) == Some(image) && volumes::mounts(before).eq(volumes::mounts(spec))
-        };
-        let asks_registry = self.source.resolution() != v1::ImageResolution::Never;
-        let query = Query { image: image.to_owned(), logins: self.logins.clone(), asks_registry, ..Query::default() };
-        (!self.before.is_some_and(is_scaled)).then_some(query)
-    }
 }
 
 /// Calls `call` once for each key.
-async fn concurrently<K: Ord + Clone, F: Future>(keys: BTreeSet<K>, call: impl Fn(K) -> F) -> BTreeMap<K, F::Output> {
+pub(crate) async fn concurrently<K: Ord + Clone, F: Future>(keys: BTreeSet<K>, call: impl Fn(K) -> F) -> BTreeMap<K, F::Output> {
     let calls: Vec<_> = keys.iter().map(|key| Box::pin(call(key.clone()))).collect();
     let answers: Vec<F::Output> = stream::iter(calls).buffered(IMAGE_LOOKUPS).collect().await;
     keys.into_iter().zip(answers).collect()

@@ -58,17 +58,6 @@ impl Node {
         timeout_at(self.deadline, Box::pin(self.pin(&query))).await.map_err(|_| late())?
     }
 
-    /// None if the image cannot be read in time.
-    pub(super) async fn declared_volumes(&self, query: Query) -> Vec<String> {
-        let Ok(mut client) = self.client() else { return Vec::new() };
-        let credentials = query.logins.first().map(credentials);
-        let request = v1::DeclaredVolumesRequest { image: query.image, credentials, offline: !query.asks_registry };
-        match timeout_at(self.deadline, Box::pin(client.declared_volumes(request))).await {
-            Ok(Ok(declared)) => declared.into_inner().paths,
-            _ => Vec::new(),
-        }
-    }
-
     async fn platforms(&self, query: &Query) -> Option<Vec<String>> {
         let (image, architectures) = (query.image.clone(), self.architectures.clone());
         let request = v1::FindPlatformsRequest { image, credentials: query.logins.first().map(credentials), architectures };

@@ -36,17 +36,16 @@ fn images(state: &State) -> BTreeMap<&str, &str> {
     let specs = state.services().flat_map(|(_, service)| [&service.spec, &service.previous_spec]).flatten();
     let mut images = BTreeMap::new();
     for spec in specs.chain(state.saved_specs()) {
-        if let Some(image) = image_of(spec.task.as_ref()) {
+        for image in spec.task.iter().flat_map(v1::TaskSpec::images) {
             images.entry(image).or_insert(spec.name.as_str());
         }
     }
     // After two updates in a row, tasks of a third specification may be left. Only those are read: this may run every second.
     for template in state.templates() {
-        if let Some(image) = image_of(template.task.as_ref())
-            && !images.contains_key(image)
-            && has_unfinished_task(state, template)
-        {
-            images.insert(image, &template.service_name);
+        for image in template.task.iter().flat_map(v1::TaskSpec::images) {
+            if !images.contains_key(image) && has_unfinished_task(state, template) {
+                images.insert(image, &template.service_name);
+            }
         }
     }
     images

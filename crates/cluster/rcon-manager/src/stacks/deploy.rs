@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
-    Message,
+    Message, seeds,
     services::STACK_LABEL,
     v1::{self, ObjectKind, ServiceChange, UpdateState, VerdictState},
 };
 use rcon_state::{State, image_of};
-use rcon_types::{Failure, FailureKind, registry::registry_host};
+use rcon_types::{Failure, FailureKind, NodeId, registry::registry_host};
 
-use super::{networks, plan::Plan, secrets};
+use super::{networks, plan::Plan, relative_binds::RelativeBinds, secrets};
 use crate::{
     images::Pinned,
     limits::{STACK_OBJECTS, VARIABLE_BYTES},
@@ -23,6 +23,10 @@ pub(super) struct Desired {
     pub request: v1::DeployRequest,
     /// One for each service.
     pub images: Vec<Result<Pinned, Failure>>,
+    /// The node on which the client runs, if it does.
+    pub client_node: Option<NodeId>,
+    /// The nodes that were asked to report their volumes, and have not.
+    pub silent_nodes: BTreeSet<NodeId>,
 }
 
 /// Checks the limits and the names of a request, and gives its services the stack's label.
@@ -36,6 +40,14 @@ pub(super) fn accept(request: &mut v1::DeployRequest, stack: &str) -> Result<(),
     }
     if (v1::StringList { values: [&request.set_variables[..], &request.unset_variables[..]].concat() }).encoded_len() > VARIABLE_BYTES {
         return Err(invalid(format!("the names of the variables exceed {VARIABLE_BYTES} bytes")).hint("split the stack"));
+    }
+    let binds = || request.services.iter().flat_map(|desired| &desired.relative_binds);
+    if binds().count() > STACK_OBJECTS {
+        return Err(invalid(format!("a stack has at most {STACK_OBJECTS} relative binds")).hint("split the stack"));
+    }
+    let is_digest = |text: &str| text.is_empty() || (text.len() == 64 && text.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    if !binds().all(|bind| is_digest(&bind.digest) && (bind.image.is_empty() || seeds::is_seed(&bind.image))) {
+        return Err(invalid("a relative bind has a malformed digest or image".to_owned()));
     }
     for desired in &mut request.services {
         desired.spec.get_or_insert_default().labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
@@ -82,8 +94,9 @@ pub(super) fn plan(state: &State, desired: &Desired, now_ms: u64) -> Result<Plan
     networks::plan(&mut plan, &mut preview, &request.networks);
     secrets::plan(&mut plan, &mut preview, request, &written);
     let lacks_objects = !plan.refusals.is_empty();
+    let binds = RelativeBinds::new(state, desired);
     for (position, (name, _)) in specs().enumerate() {
-        match plan_service(&mut plan, &preview.state, desired, position) {
+        match plan_service(&mut plan, &preview.state, desired, &binds, position) {
             Err(failure) if !lacks_objects || !is_missing_object(&failure) => plan.refuse(ObjectKind::Service, name, failure),
             _ => {}
         }
@@ -121,7 +134,7 @@ fn is_missing_object(failure: &Failure) -> bool {
 }
 
 /// `state` has the networks and secrets of the deploy.
-fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, position: usize) -> Result<(), Failure> {
+fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, binds: &RelativeBinds<'_>, position: usize) -> Result<(), Failure> {
     let mut asked = desired.request.services[position].spec.clone().unwrap_or_default();
     let (current, name) = (state.service_named(&asked.name), asked.name.clone());
     let old = current.and_then(|current| current.spec.as_ref());
@@ -138,6 +151,7 @@ fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, position: usi
         return Err(failure.hint("deploy again, with --build").field("--image"));
     }
     asked.task.get_or_insert_default().force_update = old.and_then(|old| old.task.as_ref()).map_or(0, |task| task.force_update);
+    let notes = binds.replace(&mut asked)?;
     let spec = normalise(state, asked)?;
     let status = next_status(state, current, &spec, plan.now_ms);
     let job = status.as_ref().or(current.and_then(|current| current.status.as_ref())).and_then(|status| status.job);
@@ -155,6 +169,8 @@ fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, position: usi
     plan.put_service(state, spec, status, login)?;
     if let Some(planned) = plan.objects.last_mut() {
         (planned.detail, planned.needs_build, planned.warnings) = (detail.to_owned(), image.needs_build, image.warnings.clone());
+        planned.warnings.extend(notes.warnings);
+        planned.needed_files = notes.needed_files;
     }
     Ok(())
 }

@@ -4,9 +4,12 @@
 
 mod call;
 mod deploy;
+mod directory_volumes;
+mod files;
 mod jobs;
 mod networks;
 mod plan;
+mod relative_binds;
 mod release;
 mod remove;
 mod rollback;

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     call::Call,
     deploy::{self, Desired},
+    files,
     jobs::{self, RunningJob},
     networks::Encryption,
     plan::Plan,
@@ -52,7 +53,10 @@ pub(super) async fn deploy(call: Call, mut stream: Streaming<v1::DeployRequest>)
     let state = call.shared.replica.read().await?;
     let images = rcon_spawn::boxed(images::pin(&call.shared, &state, &mut request.services, &request.logins)).await;
     let local: BTreeSet<String> = images.iter().flatten().filter_map(|pinned| pinned.local_digest.clone()).collect();
-    let desired = Desired { options: options.clone(), request, images };
+    rcon_spawn::boxed(files::reuse_seeds(&call.shared, &state, &options.stack, &mut request)).await;
+    let silent_nodes = rcon_spawn::boxed(files::refresh_reports(&call.shared, &state, &options.stack, &request)).await;
+    let client_node = request.is_on_node.then(|| call.shared.identity.node_id());
+    let desired = Desired { options: options.clone(), request, images, client_node, silent_nodes };
     let planner: Planner = Arc::new(move |state: &State| deploy::plan(state, &desired, rcon_clock::now_ms()));
     rcon_spawn::boxed(run(&call, &options, planner, &local, "deployed")).await
 }

@@ -8,6 +8,7 @@ use rcon_types::{Failure, FailureKind};
 
 use super::{
     deploy::require_own,
+    directory_volumes,
     plan::{Plan, object},
     secrets::object_kind,
     staying::{self, repeats_one_off},
@@ -137,13 +138,14 @@ fn begin(stack: &v1::Stack, target: &v1::Release, kind: ReleaseKind, source: Opt
 
 fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Failure> {
     let (name, current) = (step.name, state.service_named(step.name));
-    let Some(spec) = step.target else {
+    let Some(mut spec) = step.target else {
         step.current.into_iter().for_each(|current| plan.remove_service(name, current));
         return Ok(());
     };
     if let Some(old) = state.spec_named(name) {
         require_own(&plan.stack, "service", name, &old.labels)?;
     }
+    spec.task.iter_mut().for_each(|task| directory_volumes::keep_changed(state, &plan.stack, task));
     check_runnable(state, &spec)?;
     let change = if current.is_some() { ServiceChange::Rollback } else { ServiceChange::Create };
     let mut status = rcon_planner::status_after(current, &spec, change, plan.now_ms);

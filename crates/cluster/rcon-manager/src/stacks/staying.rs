@@ -81,7 +81,7 @@ fn own_reason(state: &State, step: &RollbackStep<'_>, saved: Option<&v1::Service
     } else if spec.runs_once() {
         let has_completed = rcon_planner::view(state, current).converged && tasks().any(|task| task.state() == TaskState::Complete);
         has_completed.then_some("the job has completed")
-    } else if spec.has_data() && tasks().any(has_started) {
+    } else if tasks().any(|task| has_started(task) && has_data(spec.task.as_ref(), task)) {
         Some("it has data, and a task of its new specification has started")
     } else if has_later_data(state, id, saved, target_ms) {
         Some("it has data, and a task of a later release has started")
@@ -101,10 +101,23 @@ fn has_later_data(state: &State, id: ServiceId, saved: Option<&v1::ServiceSpec>,
     // A task that still serves has the data, whatever was to follow it.
     started.sort_by_key(|task| (task.is_serving(), task.sequence));
     let last: BTreeMap<Slot, &v1::Task> = started.into_iter().map(|task| (Slot::of(task), task)).collect();
-    last.into_values().filter(|task| task.assigned_ms >= target_ms).filter_map(|task| state.template_of(task)).any(|template| {
-        let task = template.task.as_ref();
-        task.is_some_and(v1::TaskSpec::has_data) && !saved.is_some_and(|spec| spec.has_same_work(task, template.endpoint.as_ref()))
-    })
+    let templates =
+        last.into_values().filter(|task| task.assigned_ms >= target_ms).filter_map(|task| Some((task, state.template_of(task)?)));
+    let mut with_data = templates.filter(|(task, template)| has_data(template.task.as_ref(), task));
+    with_data.any(|(_, template)| !saved.is_some_and(|spec| spec.has_same_work(template.task.as_ref(), template.endpoint.as_ref())))
+}
+
+/// Whether a task of `spec` can write to a volume or a bind. The files of its image or its release count once its slot has changed them.
+fn has_data(spec: Option<&v1::TaskSpec>, task: &v1::Task) -> bool {
+    let is_data = |mount: &v1::Mount| match &mount.source {
+        Some(Source::Volume(volume)) if volume.name.is_empty() => spec.and_then(|spec| spec.seed(&mount.target)).is_none(),
+        Some(Source::Tmpfs(_)) => false,
+        _ => true,
+    };
+    let mut mounts = spec.iter().flat_map(|spec| &spec.container).flat_map(|container| &container.mounts);
+    mounts.any(|mount| !mount.read_only && is_data(mount))
+        || task.volumes.iter().any(|volume| !volume.target.is_empty())
+        || task.status.iter().flat_map(|status| &status.anonymous_volumes).any(|volume| volume.is_changed)
 }
 
 /// The names of the volumes and the sources of the binds that `spec` writes to, and `other` does not.

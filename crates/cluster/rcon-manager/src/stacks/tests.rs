@@ -2,6 +2,7 @@
 
 mod failures;
 mod objects;
+mod relative_binds;
 mod rollbacks;
 mod services;
 
@@ -59,7 +60,8 @@ fn planned(fixture: &Fixture, mut request: v1::DeployRequest) -> Plan {
     let options = request.options.take().unwrap();
     deploy::accept(&mut request, &options.stack).unwrap();
     let images = request.services.iter().map(|_| Ok(Pinned::default())).collect();
-    deploy::plan(&fixture.state, &Desired { options, request, images }, 1).unwrap()
+    let client_node = fixture.state.nodes().next().map(|(id, _)| id).filter(|_| request.is_on_node);
+    deploy::plan(&fixture.state, &Desired { options, request, images, client_node, silent_nodes: Default::default() }, 1).unwrap()
 }
 
 /// The objects that change, as `Action name`.

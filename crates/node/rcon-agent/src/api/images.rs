@@ -61,10 +61,6 @@ impl ImagesHandler for ImagesService {
         reply(self.0.resolve(request.into_inner()).await)
     }
 
-    async fn declared_volumes(&self, request: Request<v1::DeclaredVolumesRequest>) -> Reply<v1::DeclaredVolumesResponse> {
-        reply(self.0.declared_volumes(request.into_inner()).await.map(|paths| v1::DeclaredVolumesResponse { paths }))
-    }
-
     async fn replicate(&self, request: Request<v1::PinnedImage>) -> Reply<v1::ReplicateImageResponse> {
         reply(self.0.replicate(request.into_inner()).await)
     }

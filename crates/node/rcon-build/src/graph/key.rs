@@ -79,6 +79,7 @@ impl RunSettings {
             target: _,
             build_args: _,
             platform: _,
+            git_context: _,
             contexts: _,
             directories: _,
             pull: _,

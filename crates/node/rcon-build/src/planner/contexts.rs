@@ -56,6 +56,18 @@ impl NamedContexts {
     }
 }
 
+/// The repository that is the main context of a build.
+///
+/// # Errors
+/// When the address is malformed, or not that of a Git repository.
+pub fn git_context(address: &str) -> Result<Origin, Failure> {
+    if address.len() > SOURCE_BYTES || !remote::is_git(address) {
+        return Err(invalid("a build context cannot be a URL other than that of a Git repository")
+            .hint("end a web address of a repository with `.git`; download and unpack an archive, and name the directory"));
+    }
+    remote::git(address, GitFlags::default()).map(Origin::Git)
+}
+
 /// The files that the name of an image stands for.
 pub(super) fn image_origin(name: &str, platform: &str) -> Result<Origin, Failure> {
     if name == "scratch" {

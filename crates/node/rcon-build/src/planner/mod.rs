@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use budget::Budget;
 use builder::{Built, StageBuilder};
 pub(crate) use contexts::NamedContexts;
+pub use contexts::git_context;
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use scope::Scope;

@@ -41,6 +41,11 @@ pub fn check(head: &v1::BuildHead, is_session: bool) -> Result<(), Failure> {
     if !(is_session || (head.directories.is_empty() && head.ssh_ids.is_empty())) {
         return Err(invalid("directories and SSH agents need a session").hint("call `Builds.BuildSession`"));
     }
+    // The session carries SSH requests only after the directories, which come after the Dockerfile.
+    if !(head.git_context.is_empty() || head.directories.is_empty() || head.ssh_ids.is_empty()) {
+        return Err(invalid("a build of a Git repository cannot have both SSH agents and contexts that are directories")
+            .hint("clone the repository, and name the directory"));
+    }
     if head.ssh_ids.len() > SSH_AGENTS {
         return Err(invalid(format!("a build may have at most {SSH_AGENTS} SSH agents")));
     }

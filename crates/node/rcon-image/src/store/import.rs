@@ -17,7 +17,7 @@ use crate::{
     pins::Pins,
     platform::Platform,
     reference::Reference,
-    store::{ImageStore, Names},
+    store::{ImageStore, Names, Retention},
     unpack::UnpackReport,
 };
 
@@ -32,6 +32,8 @@ pub struct ImportRequest {
     pub message: String,
     /// The machine that it is for; none: this host's.
     pub platform: Option<Platform>,
+    /// How long it stays when nothing needs it.
+    pub retention: Retention,
 }
 
 /// The outcome of an import.
@@ -64,7 +66,7 @@ impl ImageStore {
         let is_stored_as_it_came = self.compression_of(&blob.0)?.has_media_type();
         let made = self.make_image(&pins, blob, &defaults, request);
         let imported = made.and_then(|manifest| {
-            let names = Names { references: reference.iter().cloned().collect(), ..Names::default() };
+            let names = Names { references: reference.iter().cloned().collect(), retention: request.retention, ..Names::default() };
             let published = self.publish(&pins, &manifest, names)?;
             Ok(Imported { id: published.image.id, reference, replaced: published.replaced.first().copied() })
         });

@@ -4,7 +4,6 @@
 //! before all of it is here and has the digests that its name promises.
 
 mod certificates;
-mod declared_volumes;
 mod document_cache;
 mod documents;
 mod endpoint;

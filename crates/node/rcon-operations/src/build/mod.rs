@@ -142,7 +142,7 @@ impl Builds {
         let Shared { parts: BuildParts { engine, networking, transfers, .. }, settings, storage, cache, digests, .. } = &*self.0;
         let (cache, cancel, limit_bytes) = (cache.session(head.no_cache).await, CancellationToken::new(), settings.context_bytes);
         let workspace = Workspace::create(storage, engine.clone())?;
-        let Received { contexts, ssh } = context::receive(source, &head, &workspace, limit_bytes).await?;
+        let Received { mut contexts, ssh } = context::receive(source, &head, &workspace, limit_bytes).await?;
         let remote_parts = RemoteParts {
             transfers: transfers.clone(),
             scratch: workspace.path("remote"),
@@ -159,6 +159,9 @@ impl Builds {
             ssh,
         };
         let (remotes, runner) = (Remotes::new(remote_parts, &head), Runner::new(runner_parts, &head)?);
+        if !head.git_context.is_empty() {
+            rcon_spawn::boxed(contexts.check_out(&head, &remotes)).await?;
+        }
         let content = Arc::new(BuildContent::new(engine.images()));
         Ok(Arc::new(Resources { head, cancel, runner, remotes, contexts, digests: digests.clone(), content, cache, workspace }))
     }

@@ -29,7 +29,7 @@ const STDIN: &str = "-";
 /// The files that the steps use are sent to the daemon, without what .dockerignore excludes. The output of the steps goes to standard error.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Directory of the build context, or - for a tar archive or a Dockerfile on standard input
+    /// Directory or Git address of the build context, or - for a tar archive or a Dockerfile on standard input
     #[arg(value_name = "PATH")]
     path: PathBuf,
     /// Name of the image: NAME[:TAG] (repeatable)
@@ -163,10 +163,6 @@ impl Args {
             let context = Context::of_stream(io::stdin(), &mut head)?;
             return Ok((head, context));
         }
-        if self.path.to_str().is_some_and(is_remote_context) && !self.path.exists() {
-            let hint = "clone it and name the directory, or pipe an archive into `rconctl build -`";
-            return Err(invalid("a build context cannot be a URL").with_hint(hint.to_owned()));
-        }
         let dockerfile = match &self.file {
             Some(_) if is_file_piped => {
                 Dockerfile::Text(read_bytes(io::stdin(), DOCKERFILE_BYTES).map_err(|error| local("could not read the Dockerfile", &error))?)
@@ -174,7 +170,10 @@ impl Args {
             Some(file) => Dockerfile::File(file.clone()),
             None => Dockerfile::Default,
         };
-        let context = Context::of_directory(&self.path, &dockerfile, &mut head)?;
+        let context = match self.path.to_str().filter(|path| is_remote_context(path) && !self.path.exists()) {
+            Some(address) => Context::of_repository(address, &dockerfile, &mut head)?,
+            None => Context::of_directory(&self.path, &dockerfile, &mut head)?,
+        };
         Ok((head, context))
     }
 

@@ -25,6 +25,8 @@ pub enum Context {
     Directory(Directory),
     /// A tar archive, which is sent as it is.
     Archive(Box<dyn Read + Send>),
+    /// A Git repository, which the daemon fetches.
+    Repository,
 }
 
 impl Context {
@@ -51,6 +53,18 @@ impl Context {
             head.dockerfile = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         }
         Ok(Self::Directory(directory))
+    }
+
+    /// Names a Git repository in `head`. The path of a Dockerfile is relative to that.
+    pub fn of_repository(address: &str, dockerfile: &Dockerfile, head: &mut v1::BuildHead) -> Result<Self, Report> {
+        rcon_build::git_context(address)?;
+        address.clone_into(&mut head.git_context);
+        match dockerfile {
+            Dockerfile::Text(text) => head.dockerfile_text = Some(text.clone().into()),
+            Dockerfile::File(path) => head.dockerfile = path.to_string_lossy().into_owned(),
+            Dockerfile::Default => {}
+        }
+        Ok(Self::Repository)
     }
 
     /// Takes an archive as the context. Anything else is a Dockerfile without a context, and is read into `head`.
@@ -95,6 +109,7 @@ mod tests {
     fn packed(context: Context) -> String {
         match context {
             Context::Directory(directory) => listing(&directory, &[source(".")], &[]).unwrap(),
+            Context::Repository => String::new(),
             Context::Archive(stream) => {
                 let mut archive = tar::Archive::new(stream);
                 let names = archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string());

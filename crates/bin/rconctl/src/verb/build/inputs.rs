@@ -33,9 +33,13 @@ impl Inputs {
 
     /// The same inputs for another build. `None` if the context is an archive, which can be read only once.
     pub fn try_clone(&self) -> Option<Self> {
-        let Context::Directory(main) = &self.main else { return None };
+        let main = match &self.main {
+            Context::Directory(main) => Context::Directory(main.clone()),
+            Context::Repository => Context::Repository,
+            Context::Archive(_) => return None,
+        };
         let (secret_files, env_files) = (self.secret_files.clone(), self.env_files.clone());
-        Some(Self { main: Context::Directory(main.clone()), named: self.named.clone(), ssh: self.ssh.clone(), secret_files, env_files })
+        Some(Self { main, named: self.named.clone(), ssh: self.ssh.clone(), secret_files, env_files })
     }
 
     /// Adds a directory as an additional context. Its own `.dockerignore` applies.
@@ -76,6 +80,7 @@ impl Inputs {
             // The empty name sorts first.
             Context::Directory(main) => drop(self.named.insert(String::new(), main)),
             Context::Archive(archive) => upload.archive(archive)?,
+            Context::Repository => {}
         }
         let sources = if self.named.is_empty() { Vec::new() } else { upload.sources()? };
         for (name, directory) in &self.named {

@@ -37,7 +37,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     }
     let source = upload::open(&args.file).await?;
     let part = |part| v1::ImportRequest { part: Some(part) };
-    let head = v1::ImportHead { reference: args.reference, changes: args.change, message: args.message, platform: args.platform };
+    let head =
+        v1::ImportHead { reference: args.reference, changes: args.change, message: args.message, platform: args.platform, is_seed: false };
     let (messages, feeder) = upload::begin(source, part(Part::Head(head)), move |data| part(Part::Data(data)));
     let imported = answer(agent.images().import(Request::new(messages))).await?;
     upload::end(feeder).await?;

@@ -13,7 +13,7 @@ mod push;
 mod rm;
 mod save;
 mod tag;
-mod upload;
+pub mod upload;
 
 use clap::Subcommand;
 

@@ -292,7 +292,10 @@ fn bases_first(jobs: Vec<(&Build, Job)>, diagnostics: &mut Diagnostics) -> Vec<J
 
 /// Reads the Dockerfile into `head`.
 fn inputs(build: &Build, head: &mut v1::BuildHead) -> Result<Inputs, Report> {
-    let mut inputs = Inputs::new(Context::of_directory(&build.context, &build.dockerfile, head)?);
+    let mut inputs = Inputs::new(match &build.remote_context {
+        Some(address) => Context::of_repository(address, &build.dockerfile, head)?,
+        None => Context::of_directory(&build.context, &build.dockerfile, head)?,
+    });
     build.directories.iter().try_for_each(|(name, path)| inputs.add_directory(name, path))?;
     build.ssh.iter().try_for_each(|(id, path)| inputs.add_ssh(id, Vec::from_iter(path.clone())))?;
     Ok(inputs)

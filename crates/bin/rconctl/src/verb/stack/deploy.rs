@@ -16,6 +16,7 @@ use rcon_types::registry::registry_host;
 use super::{
     builds::{BuildFlags, Builds},
     files::{FileFlags, ThisMachine, report},
+    relative_binds::RelativeBinds,
     release::{self, Answer, ReleaseFlags},
     source, stack_name,
 };
@@ -73,6 +74,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let stack = project.convert_with(&ThisMachine, &args.stack, args.builds.building(), &mut diagnostics);
     let mut request = stack.request(&ThisMachine, resolution, &mut diagnostics);
     report(&mut diagnostics)?;
+    let binds = Box::pin(RelativeBinds::read(agent, &mut request)).await?;
     request.logins = Box::pin(logins(&request.services, args.with_registry_auth)).await?;
     (request.prune, request.stores_logins) = (args.prune, args.with_registry_auth);
     let git = rcon_spawn::task(source::of_files(args.files.directory()));
@@ -83,12 +85,13 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         let mut planned = Box::pin(sender.send(&request, options)).await;
         sender.show_problems(&mut planned)?;
         planned.check()?;
-        let text = Builds::prepare(&project, &stack, &planned.objects)?.describe() + &describe_changes(&planned.objects);
+        let text = Builds::prepare(&project, &stack, &planned.objects)?.describe();
+        let text = text + &binds.describe(&planned.objects) + &describe_changes(&planned.objects);
         return print(if text.is_empty() { "No changes.\n" } else { &text });
     }
     let mut builds = Builds::default();
-    if stack.services.iter().any(|service| service.build.is_some()) {
-        // Builds take minutes. The ticket orders this deploy by its start, and a dry run finds refusals before them.
+    if binds.may_travel() || stack.services.iter().any(|service| service.build.is_some()) {
+        // Builds and uploads take minutes. The ticket orders this deploy by its start, and a dry run finds refusals before them.
         let begin = release::begin(agent, &args.stack);
         let trial = sender.send(&request, v1::ReleaseOptions { dry_run: true, ..options.clone() });
         let (begun, mut planned) = tokio::join!(Box::pin(begin), Box::pin(trial));
@@ -104,6 +107,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
                 service.image = Some(v1::ImageSource { resolution: resolution.into(), ..built });
             }
         }
+        Box::pin(binds.upload(agent, &planned.objects, &mut request)).await?;
     }
     let mut stored = Box::pin(sender.send(&request, options)).await;
     // From now on the services keep the images from prunes.

@@ -9,11 +9,13 @@ mod history;
 mod logs;
 mod ls;
 mod ps;
+mod relative_binds;
 mod release;
 mod rm;
 mod rollback;
 mod services;
 mod source;
+mod tree;
 
 use clap::Subcommand;
 use rcon_compose::STACK_LABEL;

@@ -68,23 +68,28 @@ fn refused(error: &UnpackError, limit_bytes: u64) -> Failure {
     }
 }
 
-/// Reads the Dockerfile. As in Docker, it and `.dockerignore` then leave the context if the latter excludes them.
-pub fn take_dockerfile(context: &Path, name: &str) -> Result<Bytes, Failure> {
-    let dockerfile = read(context, name).map_err(|error| {
+/// Reads the Dockerfile, which cannot be outside the context.
+pub fn read_dockerfile(context: &Path, name: &str) -> Result<Bytes, Failure> {
+    read(context, name).map(Bytes::from).map_err(|error| {
         let failure = match error.kind() {
             io::ErrorKind::NotFound => Failure::new(FailureKind::InvalidArgument, "the context has no such file").field("--file"),
             _ => Failure::from_error(FailureKind::InvalidArgument, &error),
         };
         // Docker's wording, which clients match.
         failure.during(format!("Cannot locate specified Dockerfile: {name}"))
-    })?;
+    })
+}
+
+/// Reads the Dockerfile. As in Docker, it and `.dockerignore` then leave the context if the latter excludes them.
+pub fn take_dockerfile(context: &Path, name: &str) -> Result<Bytes, Failure> {
+    let dockerfile = read_dockerfile(context, name)?;
     let rules = ignore_rules(context);
     for path in [relative(name), IGNORE_FILE.into()].iter().filter(|path| rcon_build::is_ignored(&rules, &path.to_string_lossy())) {
         let directory = open(context, &Path::new(".").join(path.parent().unwrap_or(path)), OFlags::PATH);
         let removed = directory.and_then(|directory| Ok(unlinkat(directory, path.file_name().unwrap_or_default(), AtFlags::empty())?));
         removed.map_err(file_error("remove", path))?;
     }
-    Ok(dockerfile.into())
+    Ok(dockerfile)
 }
 
 /// The text of the context's `.dockerignore`; empty if it has none.

@@ -28,6 +28,7 @@ pub use self::session::Session;
 use super::{
     blocking,
     cache::{CacheSession, Lease},
+    remote::Remotes,
     ssh::SshAgents,
     workspace::Workspace,
 };
@@ -71,7 +72,7 @@ pub struct Context {
 /// Receives the Dockerfile, and the main context if it is an archive. Each context may have `limit_bytes`.
 pub async fn receive(source: Source<'_>, head: &v1::BuildHead, workspace: &Workspace, limit_bytes: u64) -> Result<Received, Failure> {
     transfer::check(head, matches!(source, Source::Session(_)))?;
-    let is_archive = head.directories.iter().all(|directory| !directory.name.is_empty());
+    let is_archive = head.git_context.is_empty() && head.directories.iter().all(|directory| !directory.name.is_empty());
     let (mut kept, mut ssh) = (None, SshAgents::default());
     match source {
         // Docker's SDKs send the owners of the user's files, which its classic builder ignores.
@@ -94,6 +95,23 @@ pub async fn receive(source: Source<'_>, head: &v1::BuildHead, workspace: &Works
 }
 
 impl Contexts {
+    /// Checks out the main context, and reads the Dockerfile from it unless the request has that.
+    pub async fn check_out(&mut self, head: &v1::BuildHead, remotes: &Remotes) -> Result<(), Failure> {
+        if let Some((session, to_agents)) = self.session.locked().take_if(|_| head.directories.is_empty()) {
+            drop(to_agents.send(session));
+        }
+        let path = remotes.directory(&rcon_build::git_context(&head.git_context)?).await?;
+        let (name, text) = (head.dockerfile.clone(), head.dockerfile_text.clone());
+        let (context, dockerfile) = blocking(move || {
+            let dockerfile =
+                text.map_or_else(|| archive::read_dockerfile(&path, if name.is_empty() { "Dockerfile" } else { &name }), Ok)?;
+            Ok((Context::open(path, KnownDigests::default(), String::new())?, dockerfile))
+        })
+        .await?;
+        (self.archive, self.dockerfile) = (Some(context), dockerfile);
+        Ok(())
+    }
+
     /// Receives what the steps use of the client's directories. May be dropped at any point.
     pub async fn receive_directories(&self, graph: &Graph, head: &v1::BuildHead, cache: &CacheSession) -> Result<(), Failure> {
         let Some((mut session, to_agents)) = self.session.locked().take() else { return Ok(()) };

@@ -17,7 +17,7 @@ pub fn pack_tree(source: &Path, name: &Path, output: impl Write) -> io::Result<(
     if fs::symlink_metadata(source)?.file_type().is_socket() {
         return Err(io::Error::other("it is a socket"));
     }
-    let mut packer = Packer { archive: Builder::new(output), first_names: HashMap::new() };
+    let mut packer = Packer::new(output);
     let mut waiting = vec![(source.to_owned(), name.to_owned())];
     while let Some((path, name)) = waiting.pop() {
         let mut add = || -> io::Result<()> {
@@ -33,19 +33,41 @@ pub fn pack_tree(source: &Path, name: &Path, output: impl Write) -> io::Result<(
         };
         add().map_err(|error| io::Error::new(error.kind(), format!("`{}`: {error}", path.display())))?;
     }
-    packer.archive.into_inner()?.flush()
+    packer.finish()
 }
 
 /// Writes the entries of a tar stream.
-struct Packer<W: Write> {
+pub struct Packer<W: Write> {
     archive: Builder<W>,
     /// The names of files with several links, by device and inode.
     first_names: HashMap<(u64, u64), PathBuf>,
 }
 
 impl<W: Write> Packer<W> {
+    /// Writes nothing yet.
+    pub fn new(output: W) -> Self {
+        Self { archive: Builder::new(output), first_names: HashMap::new() }
+    }
+
+    /// Ends the archive.
+    pub fn finish(self) -> io::Result<()> {
+        self.archive.into_inner()?.flush()
+    }
+
+    /// Adds a directory that this host does not have, as root would create it.
+    pub fn add_new_directory(&mut self, name: &Path) -> io::Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(EntryType::Directory);
+        header.set_mode(0o755);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(0);
+        header.set_mtime(rcon_clock::now_ms() / 1000);
+        self.archive.append_data(&mut header, name, io::empty())
+    }
+
     /// Adds the file at `path` as `name`; of a directory, only the directory itself.
-    fn add(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> io::Result<()> {
+    pub fn add(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> io::Result<()> {
         let kind = metadata.file_type();
         let mut header = Header::new_gnu();
         header.set_metadata(metadata);
