@@ -239,13 +239,16 @@ fn at_a_terminal_a_deploy_ends_with_the_urls_or_with_the_log_of_the_failed_task(
 
 #[test]
 fn config_reads_standard_input_and_needs_no_daemon() {
-    let script = r#"echo 'services: {a: {image: "${TAG:-x}", expose: [80]}}' | TAG=y "$0" -H /nonexistent stack config -c -"#;
+    let script = r#"echo 'services: {a: {image: "${TAG:-x}", cpu_count: 2, expose: [80]}}' | TAG=y "$0" -H /nonexistent stack config -c -"#;
     let rconctl = rcon_lab::Binaries::find().unwrap().program("rconctl");
     let directory = tempfile::tempdir().unwrap();
     let output = std::process::Command::new("sh").args(["-c", script]).arg(rconctl).current_dir(&directory).output().unwrap();
     let (printed, warned) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert_eq!(printed, "version: \"3.13\"\nservices:\n  a:\n    expose:\n      - \"80\"\n    image: \"y\"\n", "{warned}");
-    assert!(warned.starts_with("warning: standard input:1: services.a.expose: ignored"), "{warned}");
+    assert_eq!(
+        printed, "version: \"3.13\"\nservices:\n  a:\n    cpu_count: 2\n    expose:\n      - \"80\"\n    image: \"y\"\n",
+        "{warned}"
+    );
+    assert!(warned.starts_with("warning: standard input:1: services.a.cpu_count: ignored") && warned.lines().count() == 1, "{warned}");
 }
 
 #[test]

@@ -26,8 +26,10 @@ pub struct Build {
     pub image: String,
     /// Whether it runs at each deploy, or only when the managers ask for it.
     pub policy: v1::BuildPolicy,
-    /// The directory of the context; absolute.
+    /// The directory of the context; absolute. Empty with `remote_context`.
     pub context: PathBuf,
+    /// The context, if it is a Git address or another URL.
+    pub remote_context: Option<String>,
     /// Where the instructions are.
     pub dockerfile: Dockerfile,
     /// The additional contexts that are directories, by name; absolute.
@@ -48,7 +50,7 @@ pub struct Build {
 pub enum Dockerfile {
     /// `Dockerfile` in the context.
     Default,
-    /// An absolute path, which may be outside the context.
+    /// An absolute path, which may be outside the context. With a remote context, a path in that.
     File(PathBuf),
     /// The instructions themselves.
     Text(Vec<u8>),
@@ -88,6 +90,7 @@ impl Build {
     #[must_use]
     pub fn has_inputs_of(&self, other: &Self) -> bool {
         (&self.context, &self.directories, &self.ssh) == (&other.context, &other.directories, &other.ssh)
+            && self.remote_context == other.remote_context
     }
 
     /// The names of its result.

@@ -31,6 +31,13 @@ pub fn join(directory: &Path, path: &Path) -> PathBuf {
     joined
 }
 
+/// The way from `directory` to `path`, both as [`join`] returns them. Empty if they are the same.
+pub fn relative(directory: &Path, path: &Path) -> String {
+    let shared = directory.components().zip(path.components()).take_while(|(a, b)| a == b).count();
+    let parts = directory.components().skip(shared).map(|_| Component::ParentDir).chain(path.components().skip(shared));
+    parts.collect::<PathBuf>().display().to_string()
+}
+
 /// The problem of a file that a value at `position` names.
 pub fn unreadable(position: &Position, path: &Path, error: &std::io::Error) -> Problem {
     let hint = if error.kind() == std::io::ErrorKind::NotFound {

@@ -20,8 +20,15 @@ impl Stack {
         }
         let service = |service: &Service| {
             let build = policies.get(&key(service.image())).copied().unwrap_or(BuildPolicy::Never);
-            let image = v1::ImageSource { resolution: resolution.into(), build: build.into(), ..Default::default() };
-            v1::DesiredService { spec: Some(service.spec.clone()), image: Some(image), kept_on_failure: service.is_kept_on_failure }
+            // Of the flag and the file, the one that looks up less counts.
+            let image =
+                v1::ImageSource { resolution: resolution.max(service.resolution).into(), build: build.into(), ..Default::default() };
+            v1::DesiredService {
+                spec: Some(service.spec.clone()),
+                image: Some(image),
+                kept_on_failure: service.is_kept_on_failure,
+                relative_binds: service.relative_binds.clone(),
+            }
         };
         let network = |network: &Network| v1::DesiredNetwork { spec: Some(network.spec.clone()), is_external: network.is_external };
         let secret = |secret: &Secret| {

@@ -60,6 +60,10 @@ pub struct Service {
     pub spec: v1::ServiceSpec,
     /// How its image is built, if it may be.
     pub build: Option<Build>,
+    /// The binds of `spec` whose sources the files give as relative paths, with `target` and `path`.
+    pub relative_binds: Vec<v1::RelativeBind>,
+    /// When its image may be looked up, by `pull_policy`.
+    pub(crate) resolution: v1::ImageResolution,
     /// Whether the files exclude it from automatic rollbacks.
     pub(crate) is_kept_on_failure: bool,
     /// The length of its longest chain of dependencies.
@@ -106,6 +110,10 @@ impl Service {
     #[must_use]
     pub fn image(&self) -> &str {
         self.spec.labels.get(IMAGE_LABEL).map_or("", String::as_str)
+    }
+
+    pub(crate) fn container(&mut self) -> &mut v1::CreateContainerRequest {
+        self.spec.task.get_or_insert_default().container.get_or_insert_default()
     }
 
     /// Where a field is set; the service's own position if the files do not set it.

@@ -140,6 +140,15 @@ fn the_context_of_an_included_file_is_relative_to_that_file() {
 }
 
 #[test]
+fn a_git_address_is_a_context_in_which_the_dockerfile_is() {
+    let other = "services: {api: {build: {context: 'https://example.org/api.git#main:src', dockerfile: docker/Dockerfile}}}";
+    let stack = compose("include: [parts/api.yaml]").file("parts/api.yaml", other).stack();
+    let build = stack.builds()[0];
+    assert_eq!(build.remote_context.as_deref(), Some("https://example.org/api.git#main:src"));
+    assert_eq!(build.dockerfile, Dockerfile::File("docker/Dockerfile".into()));
+}
+
+#[test]
 fn additional_contexts_and_ssh_are_lists_or_mappings_and_a_service_context_is_built_first() {
     for keys in [
         "ssh: [default, git=keys/git], additional_contexts: [lib=../lib, 'os=docker-image://alpine', 'base=service:z']",
@@ -162,7 +171,6 @@ fn additional_contexts_and_ssh_are_lists_or_mappings_and_a_service_context_is_bu
 #[test]
 fn what_cannot_be_built_is_refused_only_if_the_service_is_built() {
     for (build, part) in [
-        ("'https://example.org/web.git'", "cannot be a URL"),
         ("{ssh: {default: [a]}}", "a name with one value"),
         ("{additional_contexts: [lib]}", "has no source"),
         ("{additional_contexts: {lib: 'service:db'}}", "no service `db`"),

@@ -35,6 +35,18 @@ fn an_error_gives_file_line_key_and_remedy() {
         ("security_opt: [privileged]", "security_opt[0]", ["`privileged` is unknown", "no-new-privileges"]),
         ("devices: [fuse]", "devices[0]", ["`fuse`", "/dev/fuse"]),
         ("extra_hosts: ['a b:10.0.0.1']", "extra_hosts[0]", ["`a b:10.0.0.1`", "NAME=ADDRESS"]),
+        ("network_mode: 'container:vpn'", "network_mode", ["`container_name` `vpn`", "into the file"]),
+        ("network_mode: 'service:vpn'", "network_mode", ["no service `vpn`", "correct"]),
+        ("network_mode: bridge, networks: [default]", "network_mode", ["`networks` too", "remove"]),
+        ("network_mode: lan", "network_mode", ["`lan`", "service:NAME"]),
+        ("links: [web]", "links[0]", ["web -> web", "remove"]),
+        ("external_links: ['old_db:db']", "external_links[0]", ["`old_db`", "alias `db`"]),
+        ("networks: {default: {ipv4_address: '::1'}}", "networks.default.ipv4_address", ["`::1`", "IPv4"]),
+        ("networks: {default: {interface_name: lan0}}", "networks.default.interface_name", ["overlay", "remove"]),
+        ("cpu_rt_runtime: 400ms", "cpu_rt_runtime", ["real-time", "remove"]),
+        ("models: [llm]", "models", ["plugin", "as a service"]),
+        ("umask: 089", "umask", ["`089`", "octal"]),
+        ("post_start: [{user: root}]", "post_start[0]", ["`command` is missing", "add"]),
         ("user: !secret x", "user", ["unknown tag", "!override"]),
         ("image: b", "image", ["already on line 2", "remove"]),
     ] {
@@ -100,11 +112,11 @@ fn each_ignored_key_is_named_with_its_line() {
 services:
   web:
     image: nginx
-    pull_policy: never
-    container_name: web
+    cpu_count: 2
+    expose: [80]
     x-mine: 1
     networks:
-      front: {ipv4_address: 10.0.0.5}
+      front: {driver_opts: {colour: red}}
     volumes:
       - /a:/a:z
       - {type: bind, source: /b, target: /b, volume: {nocopy: true}}
@@ -118,14 +130,10 @@ networks:
     assert!(found.errors.is_empty() && found.warnings.iter().all(|warning| warning.message.contains("ignored")), "{found:#?}");
     let places: Vec<String> = found.warnings.iter().map(|warning| format!("{} {}", warning.line, warning.key)).collect();
     let expected = [
-        "1 name",
-        "5 services.web.pull_policy",
-        "6 services.web.container_name",
-        "9 services.web.networks.front.ipv4_address",
-        "11 services.web.volumes[0]",
+        "5 services.web.cpu_count",
+        "9 services.web.networks.front.driver_opts.colour",
         "12 services.web.volumes[1].volume",
         "14 services.web.deploy.resources.reservations.devices[0].options",
-        "16 networks.front.driver",
         "16 networks.front.driver_opts.colour",
         "17 networks.spare",
     ];

@@ -4,6 +4,8 @@ mod builds;
 mod conversion;
 mod errors;
 mod files;
+mod jobs;
+mod keys;
 mod merging;
 mod policy;
 mod requests;

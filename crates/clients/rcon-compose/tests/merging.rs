@@ -31,7 +31,7 @@ fn a_service_extends_others_whose_paths_are_relative_to_their_own_file() {
         .file(".env", "IMAGE=nginx");
     assert_eq!(
         files.yaml(),
-        web("env_file: /app/lib/vars, environment: [A=1, B=own], volumes: ['/app/lib/d:/d']").file("lib/vars", "").yaml()
+        web("env_file: /app/lib/vars, environment: [A=1, B=own], volumes: ['./lib/d:/d']").file("lib/vars", "").yaml()
     );
 }
 

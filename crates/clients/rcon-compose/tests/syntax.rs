@@ -62,11 +62,16 @@ services:
         source: key
         target: copy
     volumes:
-      - read_only: true
+      - bind:
+          create_host_path: true
+          x-relative: true
+        read_only: true
         source: /app/site
         target: /srv
         type: bind
-      - source: /home/ada/cache
+      - bind:
+          create_host_path: true
+        source: /home/ada/cache
         target: /cache
         type: bind
       - target: /scratch

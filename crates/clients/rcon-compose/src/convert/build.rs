@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rcon_proto::v1::{self, BuildPolicy, SecretKind};
+use rcon_proto::v1::{self, BuildPolicy, ImageResolution, SecretKind};
 use rcon_rules::container::names::stored_host;
 
 use super::{Converter, field::Field, security};
@@ -34,13 +34,11 @@ impl<'a> Converter<'a> {
 
     /// By the section "Using `build` and `image`" of the Compose Specification.
     fn build_policy(&self, service: Field<'a>) -> BuildPolicy {
-        let expected = "one of missing, if_not_present, build, never, always, daily, weekly, every_DURATION";
-        let named = service.get("pull_policy").parse(expected, |text| match text {
-            "" | "missing" | "if_not_present" => Some(BuildPolicy::IfMissing),
+        let named = pull_policy(service).map(|resolution| match resolution {
+            ImageResolution::Always => BuildPolicy::Never,
+            ImageResolution::Changed => BuildPolicy::IfMissing,
             // Without the registry, the build is the only source.
-            "build" | "never" => Some(BuildPolicy::Always),
-            "always" | "daily" | "weekly" | "refresh" => Some(BuildPolicy::Never),
-            _ => text.starts_with("every_").then_some(BuildPolicy::Never),
+            ImageResolution::Never | ImageResolution::Verbatim => BuildPolicy::Always,
         });
         let image = service.get("image").text().unwrap_or_default();
         match named.unwrap_or(BuildPolicy::IfMissing) {
@@ -51,7 +49,9 @@ impl<'a> Converter<'a> {
     }
 
     fn settings(&mut self, build: Field<'a>, image: String, platform: Option<&String>) -> Build {
-        let context = self.context(build.get("context"));
+        let source = build.get("context").text().filter(|text| !text.is_empty()).unwrap_or(".");
+        let remote_context = is_remote_context(source).then(|| source.to_owned());
+        let context = if remote_context.is_some() { PathBuf::new() } else { self.build_path(build.get("context"), source) };
         let head = v1::BuildHead {
             tags: std::iter::once(image.clone()).chain(list(build.get("tags")).into_iter().map(Field::string)).collect(),
             target: build.get("target").string(),
@@ -63,7 +63,8 @@ impl<'a> Converter<'a> {
                 .items()
                 .filter_map(|item| item.parse("NAME=ADDRESS, such as db=10.0.0.5", stored_host))
                 .collect(),
-            no_cache: flag(build.get("no_cache")),
+            // The cache is used for all stages or for none.
+            no_cache: flag(build.get("no_cache")) | !list(build.get("no_cache_filter")).is_empty(),
             pull: flag(build.get("pull")),
             platform: one_platform(build.get("platforms"), platform),
             ulimits: build.get("ulimits").entries().filter_map(|(name, limit)| ulimit(name, limit)).collect(),
@@ -77,6 +78,7 @@ impl<'a> Converter<'a> {
             policy: BuildPolicy::Always,
             dockerfile: dockerfile(build, &context),
             context,
+            remote_context,
             directories: BTreeMap::new(),
             service_contexts: BTreeMap::new(),
             ssh: self.ssh(build.get("ssh")),
@@ -113,14 +115,6 @@ impl<'a> Converter<'a> {
         agents.map(|(id, (path, field))| (id.to_owned(), (!path.is_empty()).then(|| self.build_path(field, path)))).collect()
     }
 
-    fn context(&self, field: Field<'a>) -> PathBuf {
-        let text = field.text().filter(|text| !text.is_empty()).unwrap_or(".");
-        if is_remote_context(text) {
-            field.error("a context cannot be a URL", "clone or download it, and name the directory");
-        }
-        self.build_path(field, text)
-    }
-
     fn build_path(&self, field: Field<'a>, text: &str) -> PathBuf {
         path::resolve(self.host, field.position, text).unwrap_or_else(|problem| {
             field.error(problem.message, problem.hint);
@@ -150,6 +144,18 @@ impl<'a> Converter<'a> {
         }
         Some(BuildSecret { id, position: definition.position.clone(), source: self.source(definition, SecretKind::Secret)? })
     }
+}
+
+/// When the registry is asked. With an interval, that is at each deploy.
+pub fn pull_policy(service: Field<'_>) -> Option<ImageResolution> {
+    let expected = "one of missing, if_not_present, build, never, always, daily, weekly, every_DURATION";
+    service.get("pull_policy").text().filter(|text| !text.is_empty())?;
+    service.get("pull_policy").parse(expected, |text| match text {
+        "missing" | "if_not_present" => Some(ImageResolution::Changed),
+        "build" | "never" => Some(ImageResolution::Never),
+        "always" | "daily" | "weekly" | "refresh" => Some(ImageResolution::Always),
+        _ => text.starts_with("every_").then_some(ImageResolution::Always),
+    })
 }
 
 fn dockerfile(build: Field<'_>, context: &Path) -> Dockerfile {

@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
-use rcon_proto::{convert::ip_bytes, v1};
+use rcon_proto::{
+    convert::ip_bytes,
+    v1::{self, block_io_limit::Kind},
+};
 use rcon_rules::{container::names::stored_host, task_template};
 
 use super::{field::Field, logging, security};
@@ -20,6 +23,7 @@ pub fn task(service: Field<'_>, host: &dyn Host) -> v1::TaskSpec {
         command: command(service),
         env: environment(service.get("environment")),
         hostname: hostname.string(),
+        domainname: service.get("domainname").string(),
         user: service.get("user").string(),
         workdir: working_directory(service.get("working_dir")),
         tty: service.get("tty").is_true(),
@@ -32,9 +36,25 @@ pub fn task(service: Field<'_>, host: &dyn Host) -> v1::TaskSpec {
         resources: Some(limits(service)),
         security: Some(security::settings(service, host)),
         names: Some(names(service)),
+        storage_bytes: service.get("storage_opt").get("size").bytes().filter(|bytes| *bytes > 0),
         ..Default::default()
     };
-    v1::TaskSpec { container: Some(container), entrypoint_args: entrypoint.collect(), ..Default::default() }
+    let [post_start, pre_stop] = ["post_start", "pre_stop"].map(|key| service.get(key).items().map(hook).collect::<Vec<_>>());
+    v1::TaskSpec { container: Some(container), entrypoint_args: entrypoint.collect(), post_start, pre_stop, ..Default::default() }
+}
+
+fn hook(hook: Field<'_>) -> v1::Hook {
+    let command = hook.get("command").strings();
+    if command.is_empty() {
+        hook.error("`command` is missing", "add `command`");
+    }
+    v1::Hook {
+        command,
+        user: hook.get("user").string(),
+        workdir: working_directory(hook.get("working_dir")),
+        env: hook.get("environment").pairs().iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        privileged: hook.get("privileged").is_true(),
+    }
 }
 
 /// Refuses placeholders such as `{{.Task.Slot}}` that no node could expand, at the value that has them.
@@ -131,8 +151,26 @@ fn limits(service: Field<'_>) -> v1::ResourceLimits {
         cpuset_cpus: service.get("cpuset").text().map(str::to_owned),
         blkio_weight: service.get("blkio_config").get("weight").count().filter(|weight| *weight > 0),
         oom_kill_disable: service.get("oom_kill_disable").is_true(),
+        // -1 means the default.
+        memory_swappiness: Some(service.get("mem_swappiness")).filter(|field| field.text() != Some("-1")).and_then(Field::count),
+        block_io: block_io(service.get("blkio_config")),
         ..Default::default()
     }
+}
+
+fn block_io(config: Field<'_>) -> Vec<v1::BlockIoLimit> {
+    let lists = [
+        ("weight_device", "weight", Kind::Weight),
+        ("device_read_bps", "rate", Kind::ReadBps),
+        ("device_write_bps", "rate", Kind::WriteBps),
+        ("device_read_iops", "rate", Kind::ReadIops),
+        ("device_write_iops", "rate", Kind::WriteIops),
+    ];
+    let limit = |item: Field<'_>, key: &str, kind: Kind| {
+        item.require(key)?;
+        Some(v1::BlockIoLimit { kind: kind.into(), path: item.require("path")?.to_owned(), value: item.get(key).count()? })
+    };
+    lists.into_iter().flat_map(|(list, key, kind)| config.get(list).items().filter_map(move |item| limit(item, key, kind))).collect()
 }
 
 fn names(service: Field<'_>) -> v1::NameSettings {

@@ -1,4 +1,4 @@
-//! Names every key that the conversion did not read, and says why where that is known.
+//! Refuses or names the keys that the conversion did not read, and says why where that is known.
 
 use super::{
     field::{Record, Visit},
@@ -6,21 +6,22 @@ use super::{
 };
 use crate::node::Node;
 
-/// Keys, separated by spaces; why they are ignored; and what to do instead.
+/// Keys that change nothing in a stack, and are too common to be named.
+const HARMLESS: &str = "version name expose develop attach pull_refresh_after app_protocol consistency selinux gw_priority compress";
+
+/// Keys whose effect a stack cannot have, separated by spaces; why; and what to do instead.
+const REFUSED: &[(&str, &str, &str)] = &[
+    ("models provider", "it needs a plugin of Compose", "run the model or resource as a service, and remove the key"),
+    ("cpu_rt_period cpu_rt_runtime", "tasks have no real-time CPU budget", "remove the key"),
+    ("interface_name link_local_ips", "the nodes set up the interfaces of an overlay", "remove the key"),
+    ("extends pre_start", "a step of `pre_start` cannot have this key", "remove it, or make the step a job"),
+];
+
+/// The same for keys that cannot affect the result.
 const REASONS: &[(&str, &str, &str)] = &[
     ("cache_from cache_to", "the build cache is that of the node that builds", "to share one, use `docker buildx bake`"),
     ("provenance sbom", "rcon attaches no attestations", "use `docker buildx build --provenance=true --sbom=true`"),
-    ("no_cache_filter", "the cache is used for all stages or for none", "set `no_cache`"),
-    ("container_name", "containers are named after their tasks", "for a name in DNS, add `aliases` under the service's `networks`"),
-    ("expose", "all ports are open to the services on the same network", ""),
-    ("links external_links", "services on the same network find each other by name", "use `networks`, their `aliases`, and `depends_on`"),
-    ("ipv4_address ipv6_address mac_address link_local_ips", "tasks cannot have fixed addresses", "use the service's name"),
-    ("volumes_from", "tasks cannot share the mounts of another container", "mount the same named volumes in both services"),
-    ("pid ipc uts cgroup cgroupns_mode userns_mode", "tasks have namespaces of their own", ""),
-    ("pull_policy pull_refresh_after", "the image is pinned when the stack is deployed", "see --resolve-image"),
-    ("credential_spec isolation", "it is for Windows containers", ""),
-    ("develop attach", "it is for development with Compose", ""),
-    ("volume_driver", "each volume has a driver of its own", "set `driver` under the top-level `volumes`"),
+    ("credential_spec isolation cpu_count cpu_percent", "it is for Windows containers", ""),
     ("x-rcon", "it has no effect here", "move it to the service's `deploy.x-rcon`"),
 ];
 
@@ -42,12 +43,21 @@ pub fn warn(node: &Node, record: &Record) {
                 let problem = value.position.problem("ignored: it is `external`, so the stack does not create it", "");
                 record.diagnostics.borrow_mut().warnings.insert(problem);
             }
+            None if HARMLESS.split(' ').any(|known| known == key) => {}
             None => {
-                let known = REASONS.iter().find(|(keys, ..)| keys.split(' ').any(|known| known == key));
-                let (reason, hint) = known.map_or(("it has no effect on a stack", ""), |(_, reason, hint)| (*reason, *hint));
-                record.diagnostics.borrow_mut().warnings.insert(value.position.problem(format!("ignored: {reason}"), hint));
+                let mut found = record.diagnostics.borrow_mut();
+                if let Some((reason, hint)) = find(REFUSED, key) {
+                    found.errors.insert(value.position.problem(reason, hint));
+                } else {
+                    let (reason, hint) = find(REASONS, key).unwrap_or(("it has no effect on a stack", ""));
+                    found.warnings.insert(value.position.problem(format!("ignored: {reason}"), hint));
+                }
             }
         }
     }
     node.items().iter().filter(|item| record.visit(item) != Some(Visit::Reported)).for_each(|item| warn(item, record));
+}
+
+fn find(table: &[(&str, &'static str, &'static str)], key: &str) -> Option<(&'static str, &'static str)> {
+    table.iter().find(|(keys, ..)| keys.split(' ').any(|known| known == key)).map(|(_, reason, hint)| (*reason, *hint))
 }

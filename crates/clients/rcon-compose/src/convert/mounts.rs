@@ -1,6 +1,6 @@
 //! `volumes` and `tmpfs`
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use rcon_proto::{
     mounts::to_wire,
@@ -12,7 +12,9 @@ use rcon_types::{
 };
 
 use super::{Converter, container::check_templates, field::Field, standby};
-use crate::{STACK_LABEL, node::Node};
+use crate::{STACK_LABEL, node::Node, path, schema::RELATIVE_OPTION};
+
+const API_SOCKET: &str = "/var/run/docker.sock";
 
 /// The volumes with `external: true`. All others have the label of the stack.
 pub(super) fn external_volumes(spec: &v1::ServiceSpec) -> Vec<String> {
@@ -22,18 +24,37 @@ pub(super) fn external_volumes(spec: &v1::ServiceSpec) -> Vec<String> {
 
 impl<'a> Converter<'a> {
     /// Of two mounts with one target the later counts, as in Compose.
-    pub(super) fn mounts(&mut self, service: Field<'a>) -> Vec<v1::Mount> {
+    pub(super) fn mounts(&mut self, service: Field<'a>) -> (Vec<v1::Mount>, Vec<v1::RelativeBind>) {
         let mut mounts = BTreeMap::new();
+        if service.get("use_api_socket").is_true() {
+            let source = Some(Source::Bind(v1::BindMount { source: API_SOCKET.to_owned(), ..Default::default() }));
+            let mount = v1::Mount { target: API_SOCKET.to_owned(), read_only: false, source };
+            mounts.insert(API_SOCKET.to_owned(), (service.get("use_api_socket"), mount));
+        }
+        let driver = service.get("volume_driver").text().filter(|driver| *driver != "local").unwrap_or_default();
         let volumes: Vec<_> = service.get("volumes").items().map(|item| (item, self.mount(item))).collect();
         let in_memory = service.get("tmpfs").items().map(|item| (item, tmpfs(item, &item.string())));
         for (item, mount) in volumes.into_iter().chain(in_memory) {
-            let Some(mount) = mount else { continue };
+            let Some(mut mount) = mount else { continue };
+            // A named volume has the driver of its definition.
+            if let Some(Source::Volume(volume)) = &mut mount.source
+                && volume.name.is_empty()
+            {
+                driver.clone_into(&mut volume.driver);
+            }
             check_templates(item, &v1::CreateContainerRequest { mounts: vec![mount.clone()], ..Default::default() });
             if let Some((earlier, _)) = mounts.insert(mount.target.clone(), (item, mount)) {
                 earlier.ignore(&format!("the mount on line {} has the same target", item.position.line));
             }
         }
-        mounts.into_values().map(|(_, mount)| mount).collect()
+        let relative = mounts.iter().filter(|(_, (item, _))| item.peek("bind").is_some_and(|bind| bind.text_of(RELATIVE_OPTION) == "true"));
+        let relative = relative.map(|(target, (item, _))| v1::RelativeBind {
+            target: target.clone(),
+            path: path::relative(&self.root.position.scope.directory, Path::new(&item.get("source").string())),
+            ..Default::default()
+        });
+        let relative = relative.collect();
+        (mounts.into_values().map(|(_, mount)| mount).collect(), relative)
     }
 
     fn mount(&mut self, item: Field<'a>) -> Option<v1::Mount> {
@@ -89,7 +110,6 @@ impl<'a> Converter<'a> {
     }
 }
 
-/// As in Swarm, a source that a node lacks is created only on request: it is more often a file that is missing there.
 fn bind(item: Field<'_>) -> Option<v1::BindMount> {
     let options = item.get("bind");
     item.require("source")?;

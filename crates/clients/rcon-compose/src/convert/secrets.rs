@@ -61,6 +61,10 @@ impl<'a> Converter<'a> {
                 let (position, labels, template_driver) = (definition.position.clone(), Default::default(), String::new());
                 let mut secret = Secret { position, kind, name, labels, template_driver, source: Source::External };
                 if !definition.get("external").is_true() {
+                    if definition.get("driver").is_present() {
+                        definition.error("secrets have no drivers", "remove `driver`, and give it a `file` or an `environment`");
+                        continue;
+                    }
                     let Some(source) = self.source(definition, kind) else { continue };
                     secret.source = source;
                     secret.labels = self.labels(definition.get("labels"));

@@ -12,7 +12,15 @@ use crate::{Host, path};
 
 pub fn settings(service: Field<'_>, host: &dyn Host) -> v1::Security {
     let score = |text: &str| text.parse::<i32>().ok().filter(|score| (-1_000..=1_000).contains(score));
-    let cdi_names: Vec<String> = service.get("devices").items().filter_map(cdi_name).collect();
+    let mask = |text: &str| u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8).ok().filter(|mask| *mask <= 0o777);
+    let mut cdi_names: Vec<String> = service.get("devices").items().filter_map(cdi_name).collect();
+    let mut runtime = service.get("runtime").string();
+    if runtime == "nvidia" {
+        runtime.clear();
+        if cdi_names.is_empty() {
+            cdi_names = visible_gpus(service);
+        }
+    }
     let mut security = v1::Security {
         privileged: service.get("privileged").is_true(),
         read_only: service.get("read_only").is_true(),
@@ -26,10 +34,25 @@ pub fn settings(service: Field<'_>, host: &dyn Host) -> v1::Security {
         devices: service.get("devices").items().filter(|item| cdi_name(*item).is_none()).filter_map(device).collect(),
         device_requests: (!cdi_names.is_empty()).then(|| DeviceRequest::of_names(cdi_names).into()).into_iter().collect(),
         device_cgroup_rules: service.get("device_cgroup_rules").strings(),
+        uts: service.get("uts").string(),
+        userns: service.get("userns_mode").string(),
+        cgroupns: service.get("cgroup").or(service.get("cgroupns_mode")).string(),
+        cgroup_parent: service.get("cgroup_parent").string(),
+        annotations: service.get("annotations").pairs(),
+        umask: service.get("umask").parse("a mask in octal, such as 027", mask),
+        runtime,
         ..Default::default()
     };
     service.get("security_opt").items().for_each(|item| option(item, host, &mut security));
     security
+}
+
+/// The CDI names of the GPUs that NVIDIA's runtime would add, unless the service reserves some.
+fn visible_gpus(service: Field<'_>) -> Vec<String> {
+    let reserved = [service.get("gpus"), service.get("deploy").get("resources").get("reservations").get("devices")];
+    let ids = service.get("environment").get("NVIDIA_VISIBLE_DEVICES").text().unwrap_or("all").split(',').map(str::trim);
+    let ids = ids.filter(|id| !matches!(*id, "" | "none" | "void") && !reserved.iter().any(|field| field.is_present()));
+    ids.map(|id| if split_name(id).is_some() { id.to_owned() } else { format!("nvidia.com/gpu={id}") }).collect()
 }
 
 /// As Docker stores them: sorted, in upper case, and with `CAP_`.
@@ -65,7 +88,8 @@ fn device(item: Field<'_>) -> Option<v1::DeviceMapping> {
 fn option(item: Field<'_>, host: &dyn Host, security: &mut v1::Security) {
     let text = item.text().unwrap_or_default();
     if text.split(['=', ':']).next() == Some("label") {
-        return item.ignore("containers have no SELinux labels");
+        // As in Docker without SELinux.
+        return;
     }
     let read = |file: &str| {
         let profile = path::resolve(host, item.position, file).and_then(|file| path::read_text(host, item.position, &file));

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::PathBuf, rc::Rc};
 
-use super::{Loader, Source};
+use super::{Loader, Source, jobs};
 use crate::{
     Position, Problem,
     dotenv::DotenvReader,
@@ -86,6 +86,7 @@ impl Loader<'_> {
             }
             let (host, is_interpolated) = (self.host, self.interpolates);
             Normaliser { host, is_interpolated, budget: &mut self.budget, diagnostics: self.diagnostics }.document(document)?;
+            jobs::move_to_services(document, self.diagnostics);
         }
         Ok(documents)
     }

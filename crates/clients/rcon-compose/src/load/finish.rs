@@ -27,11 +27,9 @@ impl Loader<'_> {
             }
             references::start_levels(services)?;
             for (_, service) in services.entries_mut() {
-                complete_service(service, &directory);
-                if self.interpolates {
-                    let result = self.read_variables(service);
-                    self.budget.spend(0, &service.position)?;
-                    self.diagnostics.check(result);
+                self.complete(service, &directory)?;
+                for (_, hooks) in service.entries_mut().filter(|(key, _)| ["pre_start", "post_start", "pre_stop"].contains(&key.as_str())) {
+                    hooks.children_mut().into_iter().filter(|hook| hook.is_map()).try_for_each(|hook| self.complete(hook, &directory))?;
                 }
             }
         }
@@ -40,6 +38,17 @@ impl Loader<'_> {
         }
         for (_, volume) in root.get_mut("volumes").into_iter().flat_map(Node::entries_mut) {
             let result = self.resolve_device(volume);
+            self.diagnostics.check(result);
+        }
+        Ok(())
+    }
+
+    /// Completes a service, or a hook, whose keys are some of a service's.
+    fn complete(&mut self, service: &mut Node, directory: &Path) -> Result<(), Problem> {
+        complete_service(service, directory);
+        if self.interpolates {
+            let result = self.read_variables(service);
+            self.budget.spend(0, &service.position)?;
             self.diagnostics.check(result);
         }
         Ok(())

@@ -4,6 +4,7 @@ mod extends;
 mod files;
 mod finish;
 mod include;
+mod jobs;
 pub mod references;
 
 use std::{
@@ -68,7 +69,8 @@ impl Project {
         let mut root = self.root.clone();
         root.set_default("version", Value::Text(LATEST_VERSION.to_owned()));
         root.set_default("services", Value::Map(Map::new()));
-        yaml::write_in_order(&root, &["version", "name", "services", "networks", "volumes", "secrets", "configs"])
+        jobs::separate(&mut root);
+        yaml::write_in_order(&root, &["version", "name", "services", "jobs", "networks", "volumes", "secrets", "configs"])
     }
 }
 

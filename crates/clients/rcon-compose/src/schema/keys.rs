@@ -2,8 +2,8 @@
 
 use super::{
     Kind::{
-        self, AllowList, Any, Choice, Either, Hosts, List, Named, Names, NotNull, Object, Pairs, Path, Ports, Scalar, Short, Variables,
-        Volume,
+        self, AllowList, Any, Choice, Either, Hosts, List, Named, Names, NotNull, Object, Pairs, Path, Ports, Scalar, ServiceWith, Short,
+        Variables, Volume,
     },
     scalars, short,
 };
@@ -29,7 +29,8 @@ const ROUTE: Kind = Object(&[
 pub const FILE: Kind = Object(&[
     ("version name", TEXT),
     ("include", List(&Short(short::include, &Object(&[("path env_file", List(&Path)), ("project_directory", Path)])))),
-    ("services", Named(&SERVICE)),
+    ("services", Named(&Object(SERVICE))),
+    ("jobs", Named(&ServiceWith(&[("triggers", Object(&[("manual", FLAG), ("schedule", List(&SCHEDULE))]))]))),
     ("networks", Named(&NETWORK)),
     ("volumes", Named(&VOLUME_DEFINITION)),
     ("secrets", Named(&SECRET)),
@@ -37,9 +38,9 @@ pub const FILE: Kind = Object(&[
     ("models", Any),
 ]);
 
-const SERVICE: Kind = Object(&[
+pub const SERVICE: &[(&str, Kind)] = &[
     ("image platform pull_policy pull_refresh_after runtime isolation container_name restart stop_signal", TEXT),
-    ("hostname domainname user working_dir mac_address network_mode volume_driver", TEXT),
+    ("hostname domainname user working_dir mac_address network_mode volume_driver umask", TEXT),
     ("cgroup cgroupns_mode cgroup_parent cpuset ipc pid uts userns_mode cpu_rt_period cpu_rt_runtime", TEXT),
     ("cap_add cap_drop group_add security_opt device_cgroup_rules tmpfs volumes_from label_file profiles", TEXTS),
     ("dns dns_opt dns_search expose links external_links", TEXTS),
@@ -69,12 +70,22 @@ const SERVICE: Kind = Object(&[
     ("secrets configs", List(&Short(short::source, &Object(&[("source target uid gid", TEXT), ("mode", MODE)])))),
     ("ulimits", Named(&Either(&INTEGER, &Object(&[("soft hard", INTEGER)])))),
     ("volumes", List(&Volume(&MOUNT))),
-    (
-        "blkio_config",
-        Object(&[("weight", INTEGER), ("weight_device device_read_bps device_read_iops device_write_bps device_write_iops", Any)]),
-    ),
+    ("blkio_config", BLOCK_IO),
     ("gpus", Short(short::gpus, &DEVICE_REQUESTS)),
-    ("credential_spec develop models provider pre_start post_start pre_stop", Any),
+    ("pre_start", List(&ServiceWith(&[("per_replica", FLAG)]))),
+    ("post_start pre_stop", List(&HOOK)),
+    ("credential_spec develop models provider", Any),
+];
+
+const HOOK: Kind =
+    Object(&[("command", Short(short::words, &TEXTS)), ("user working_dir", TEXT), ("privileged", FLAG), ("environment", Variables)]);
+
+const SCHEDULE: Kind = Short(short::schedule, &Object(&[("cron timezone concurrency missed_fires", TEXT)]));
+
+const BLOCK_IO: Kind = Object(&[
+    ("weight", INTEGER),
+    ("weight_device", List(&Object(&[("path", TEXT), ("weight", INTEGER)]))),
+    ("device_read_bps device_read_iops device_write_bps device_write_iops", List(&Object(&[("path", TEXT), ("rate", SIZE)]))),
 ]);
 
 const BUILD: Kind = Object(&[
@@ -101,6 +112,7 @@ const ATTACHMENT: Kind = Object(&[
     ("interface_name ipv4_address ipv6_address mac_address", TEXT),
     ("driver_opts", Named(&TEXT)),
     ("priority gw_priority", INTEGER),
+    ("use_service_name_alias", FLAG),
 ]);
 
 const MOUNT: Kind = Object(&[

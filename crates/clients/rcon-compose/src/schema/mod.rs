@@ -17,6 +17,9 @@ use crate::{
     path,
 };
 
+/// The option of a bind whose source was written as a relative path. `stack config` prints it beside the absolute one.
+pub const RELATIVE_OPTION: &str = "x-relative";
+
 /// What a key may hold. Null is allowed for any key, and means that it is absent.
 enum Kind {
     /// Not examined: only printed, or named as ignored.
@@ -29,6 +32,8 @@ enum Kind {
     List(&'static Kind),
     /// Known keys, separated by spaces where they have the same kind, and extensions.
     Object(&'static [(&'static str, Kind)]),
+    /// The keys of a service, and these.
+    ServiceWith(&'static [(&'static str, Kind)]),
     /// Names of the user's choice.
     Named(&'static Kind),
     /// The same, or a list of names alone.
@@ -98,7 +103,8 @@ impl Normaliser<'_> {
             }
             Kind::Path => node.value = Value::Text(path::resolve(self.host, &node.position, scalar(node)?)?.display().to_string()),
             Kind::List(item) => list(node)?.iter_mut().for_each(|node| self.check(node, item)),
-            Kind::Object(keys) => self.object(node, keys)?,
+            Kind::Object(keys) => self.object(node, keys, &[])?,
+            Kind::ServiceWith(further) => self.object(node, keys::SERVICE, further)?,
             Kind::Named(value) => map(node)?.values_mut().for_each(|node| self.check(node, value)),
             Kind::Names(value) => {
                 if !node.is_map() {
@@ -126,8 +132,8 @@ impl Normaliser<'_> {
         Ok(())
     }
 
-    fn object(&mut self, node: &mut Node, keys: &[(&str, Kind)]) -> Result<(), Problem> {
-        let known = || keys.iter().flat_map(|(names, kind)| names.split(' ').map(move |name| (name, kind)));
+    fn object(&mut self, node: &mut Node, keys: &[(&str, Kind)], further: &[(&str, Kind)]) -> Result<(), Problem> {
+        let known = || keys.iter().chain(further).flat_map(|(names, kind)| names.split(' ').map(move |name| (name, kind)));
         let is_document = node.position.key.is_empty();
         let map = map(node)?;
         for (key, value) in map.iter_mut() {
@@ -193,12 +199,24 @@ impl Normaliser<'_> {
     }
 
     fn volume(&mut self, node: &mut Node, kind: &Kind) -> Result<(), Problem> {
+        let is_short = node.text().is_some();
         if let Some(text) = node.text() {
-            node.value = short::volume(node, text, self.diagnostics)?;
+            node.value = short::volume(node, text)?;
         }
         self.normalise(node, kind)?;
+        if node.text_of("type") != "bind" {
+            return Ok(());
+        }
         let source = node.text_of("source");
-        let is_relative = node.text_of("type") == "bind" && !source.starts_with(['/', '{']) && !source.contains('\\');
+        let is_relative = !source.starts_with(['/', '{']) && !source.contains('\\');
+        // The client has no files for a path that only a node can expand.
+        let is_of_node = source.starts_with('~') || source.contains("{{") || (!self.is_interpolated && source.contains('$'));
+        for (option, _) in
+            [("create_host_path", is_short), (RELATIVE_OPTION, is_relative && !is_of_node)].iter().filter(|(_, is_set)| *is_set)
+        {
+            node.set_default("bind", Value::Null);
+            node.get_mut("bind").into_iter().for_each(|bind| bind.set_default(option, Value::Literal("true".to_owned())));
+        }
         if is_relative && let Some(source) = node.get_mut("source") {
             self.check(source, &Kind::Path);
         }

@@ -6,7 +6,7 @@ use rcon_types::mount::Propagation;
 
 use super::scalars::Checked;
 use crate::{
-    Diagnostics, Problem,
+    Problem,
     limits::MAX_PORTS,
     node::{Node, Value},
 };
@@ -25,6 +25,10 @@ pub fn build(node: &Node, text: &str) -> Checked {
 
 pub fn source(node: &Node, text: &str) -> Checked {
     Ok(Value::Map(node.derive_map(&[("source", text)])))
+}
+
+pub fn schedule(node: &Node, text: &str) -> Checked {
+    Ok(Value::Map(node.derive_map(&[("cron", text)])))
 }
 
 pub fn gpus(node: &Node, text: &str) -> Checked {
@@ -86,7 +90,7 @@ pub fn route(node: &Node, text: &str) -> Checked {
 }
 
 /// `[SOURCE:]TARGET[:OPTIONS]`
-pub fn volume(node: &Node, text: &str, diagnostics: &mut Diagnostics) -> Checked {
+pub fn volume(node: &Node, text: &str) -> Checked {
     let hint = "write [SOURCE:]TARGET[:OPTIONS], such as data:/var/lib/data or ./site:/srv:ro";
     let (source, target, options) = match split_volume(text)[..] {
         [target] if !target.is_empty() => ("", target, ""),
@@ -102,9 +106,7 @@ pub fn volume(node: &Node, text: &str, diagnostics: &mut Diagnostics) -> Checked
             "ro" => mount.extend(node.derive_map(&[("read_only", "true")])),
             "rw" => drop(mount.remove("read_only")),
             "nocopy" => drop(mount.insert("volume".to_owned(), nested("nocopy", "true"))),
-            "z" | "Z" | "cached" | "delegated" | "consistent" => {
-                diagnostics.warnings.insert(node.position.problem(format!("the option `{option}` is ignored"), ""));
-            }
+            "z" | "Z" | "cached" | "delegated" | "consistent" => {}
             _ if Propagation::parse(option).is_some() => drop(mount.insert("bind".to_owned(), nested("propagation", option))),
             _ => {
                 return Err(node
