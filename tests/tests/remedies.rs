@@ -63,7 +63,6 @@ fn the_remedies_for_mistakes_with_services_work() {
 
     let mount = quoted(&stderr(h1, "service update --mount-add data:/data web"), "type=").unwrap();
     h1.line(&format!("service update -d --mount-add {mount} web")).unwrap();
-    assert!(stderr(h1, "service scale -d web=2").contains("each node has its own copy"));
 
     let socket = remedy(h1, "-H /run/rcond/docker.sock service ls", "-H");
     assert!(h1.line(&format!("{socket} service ls")).unwrap().contains("web"));

@@ -319,7 +319,7 @@ fn a_volume_stays_where_moving_it_would_lose_something() {
 
     // A container comes, writes and goes while the files are on a slow way.
     let on_h1 = |line: &str| cluster.lab.run("h1", &["sh", "-c", line]).unwrap().success().unwrap();
-    let refusal_after = |change: &str| {
+    let refusal_after = |change: &str, why: &str| {
         on_h1("tc qdisc add dev eth0 root tbf rate 2mbit burst 70k latency 100ms");
         let refused = std::thread::scope(|scope| {
             let moving = scope.spawn(|| h1.fail(&["volume", "move", "data", "h2"]));
@@ -328,16 +328,14 @@ fn a_volume_stays_where_moving_it_would_lose_something() {
             on_h1("tc qdisc del dev eth0 root");
             moving.join().unwrap().unwrap()
         });
-        assert!(refused.contains("stays on node `h1`") && refused.contains("in the meantime"), "{refused}");
+        assert!(refused.contains("stays on node `h1`") && refused.contains(why), "{refused}");
         assert_eq!(shell(&h1, &["-v", "data:/d"], IMAGE, "cat /d/file").unwrap(), "late");
         assert_eq!(h1.run(&["volume", "ls", "--format", "{{.Name}} {{.Node}}"]).unwrap(), "data h1");
         assert!(volumes(&h2).is_empty());
-        refused
     };
-    refusal_after("echo late > /d/file");
-    // The export does not notice a new mode, so only the volume's generation shows this change.
-    let refused = refusal_after("chmod 600 /d/large");
-    assert!(refused.contains("has been used in the meantime"), "{refused}");
+    refusal_after("echo late > /d/file", "changed while it was read");
+    // Only the volume's generation shows a container that has changed nothing.
+    refusal_after("true", "has been used in the meantime");
 }
 
 #[test]

@@ -218,10 +218,6 @@ impl<'a> Trial<'a> {
         self.wait_until_whole();
         let again = coordinator.finish(&route.arguments()).unwrap();
         assert!(again.status.success(), "{again:?}");
-        // The source keeps its copy if it cannot tell that nothing has written to it. The warning then offers a choice: `adopt` would undo
-        // the move, and `rm` completes it.
-        let remedies = commands_in(&again.stderr).into_iter().filter(|remedy| !remedy.starts_with("volume adopt "));
-        remedies.for_each(|remedy| self.follow(route.coordinator, remedy));
         self.assert_moved(route);
     }
 
@@ -231,6 +227,8 @@ impl<'a> Trial<'a> {
         if self.standby.is_some() {
             // The source gives up its volume when it becomes the standby.
             assert_eq!(self.cluster.rconctl("h1").wait_until_replicated("data").node, self.task.node);
+        } else {
+            eventually("the original is removed", || self.cluster.rconctl("h1").line(&format!("volume rm --node {} data", self.task.node)));
         }
         let has_it = |host: &&str| self.cluster.rconctl(host).line("volume ls --quiet").unwrap().lines().any(|name| name == "data");
         assert_eq!(MANAGERS.into_iter().filter(has_it).collect::<Vec<_>>(), [route.destination]);

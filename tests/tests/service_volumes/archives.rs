@@ -40,11 +40,11 @@ fn an_import_leaves_all_files_or_none_and_an_export_keeps_its_target() {
 }
 
 #[test]
-fn a_move_fills_an_empty_volume_names_what_it_drops_and_recognises_its_own_copy() {
+fn a_move_fills_an_empty_volume_and_names_what_it_drops() {
     let Some(cluster) = cluster(2) else { return };
     let h1 = |script: &str| shell(&cluster, "h1", script);
-    create_on_h2(&cluster, "");
     h1(&format!("rconctl run -d --name reader --network none -v data:/d:ro {IMAGE} sleep 1000"));
+    create_on_h2(&cluster, "");
     shell(&cluster, "h2", "chattr +d $(rconctl volume inspect -f {{.Mountpoint}} data)/starts");
     assert!(h1("rconctl volume move data h1").contains("volume `data`: the file flags of `chattr +d` are not kept: `starts`"));
     wait_for_db(cluster.rconctl("h1"), "h1", 2);
@@ -52,12 +52,13 @@ fn a_move_fills_an_empty_volume_names_what_it_drops_and_recognises_its_own_copy(
 
     // What a move of a volume without slots leaves when its manager fails after the copy.
     h1("echo 1 >a; tar -c a | rconctl volume import spare; rconctl volume export spare | rconctl volume import --node h2 spare");
-    assert_eq!(h1("rconctl volume move spare h2"), "spare");
+    assert!(h1("! rconctl volume move spare h2").contains("`rconctl volume rm --force --node h2 spare`"));
+    assert_eq!(h1("rconctl volume rm --force --node h2 spare >/dev/null; rconctl volume move spare h2"), "spare");
     assert_eq!(h1("rconctl volume move spare h2 || echo $?"), "error: volume `spare` is already on node `h2`\n1");
     let missing = "error: node `h1` has no volume `spare`\n  hint: `rconctl volume ls --cluster` shows where the volumes are\n1";
     assert_eq!(h1("rconctl volume move --from h1 spare h2 || echo $?"), missing);
     h1("rconctl volume create spare; rconctl volume move spare h1");
-    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "spare h1"]);
+    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete", "spare h1"]);
     assert_eq!(h1("rconctl volume export spare | tar -xO"), "1");
 }
 

@@ -15,7 +15,7 @@ fn a_move_stops_no_task_if_the_destination_has_a_writer_or_lacks_its_disk() {
         assert!(said.contains(why), "{said}");
         assert_eq!(manager.running_tasks("db").unwrap(), before);
     };
-    h1(&format!("rconctl run -d --name writer --network none -v data:/d {IMAGE} sleep 1000"));
+    h1(&format!("rconctl volume create data; rconctl run -d --name writer --network none -v data:/d {IMAGE} sleep 1000"));
     refused("move data h1", "in use by writer");
     h1("rconctl rm -f writer");
 
@@ -23,6 +23,7 @@ fn a_move_stops_no_task_if_the_destination_has_a_writer_or_lacks_its_disk() {
     let point = manager.line("volume inspect -f {{.Mountpoint}} data").unwrap();
     h1(&format!("mkdir disk; mount --bind disk {point}; rconctl volume move data h1"));
     wait_for_db(manager, "h1", 2);
+    h1("rconctl volume rm --node h2 data");
     h1("rconctl volume export -o data.tar data; rconctl volume import --node h2 data data.tar; rconctl volume adopt data h2");
     wait_for_db(manager, "h2", 3);
     h1(&format!("umount -l {point}"));
@@ -78,13 +79,17 @@ fn a_move_is_cancelled_if_a_copy_loses_its_files_while_the_next_volume_is_copied
 }
 
 #[test]
-fn a_move_does_not_succeed_with_the_volume_of_another_replica() {
+fn a_move_does_not_succeed_with_the_volume_of_another_slot() {
     let Some(cluster) = cluster(3) else { return };
     let (manager, h1) = (cluster.rconctl("h1"), |script: &str| shell(&cluster, "h1", script));
-    create(manager, "db", "--replicas 2 --replicas-max-per-node 1 --constraint node.role==worker");
-    manager.wait_for_tasks("db", 2);
-    h1("rconctl service update --detach --constraint-rm node.role==worker db; rconctl volume move --from h3 data h1");
-    h1("rconctl volume move --from h3 data h1");
+    create(manager, "db", "--constraint node.hostname==h3");
+    wait_for_db(manager, "h3", 1);
+    create(manager, "other", "--constraint node.hostname==h2 --env OTHER=1");
+    manager.wait_for_task_error("other", "volume forget");
+    h1("rconctl volume forget -f --service other data");
+    manager.wait_for_tasks("other", 1);
+    h1("rconctl service update --detach --constraint-rm node.hostname==h3 db; rconctl volume move --from h3 data h1");
+    h1("rconctl volume rm --node h3 data; rconctl volume move --from h3 data h1");
     let said = h1("! rconctl volume move --from h3 data h2");
     assert!(said.contains("node `h3` has no volume `data`"), "{said}");
     assert_eq!(h1("rconctl volume ls --cluster --format {{.Node}}"), "h1\nh2");

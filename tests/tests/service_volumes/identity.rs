@@ -14,7 +14,7 @@ fn only_an_adopt_puts_other_files_in_the_place_of_a_copy_and_it_refuses_an_empty
     assert!(h1.line("volume adopt data h1").unwrap_err().to_string().contains("has no data"));
 
     h1.line("service scale --detach db=0").unwrap();
-    eventually("the volume can be removed", || h1.line("volume rm --node h2 data"));
+    eventually("the volume can be removed", || h1.line("volume rm --force --node h2 data"));
     h2.line(&format!("run --rm --network none -v data:/data {IMAGE} sh -c 'seq 5 >/data/starts'")).unwrap();
     h1.line("service scale --detach db=1").unwrap();
     h1.wait_for_task_error("db", "use the copy on node h2");

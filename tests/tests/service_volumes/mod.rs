@@ -11,8 +11,6 @@ mod moves;
 mod one_writer;
 mod placement;
 mod protection;
-mod repeated_move_conditions;
-mod repeated_moves;
 mod replacing;
 mod restores;
 mod standby;

@@ -48,7 +48,7 @@ fn a_move_stops_the_task_takes_all_its_volumes_and_returns_when_it_runs_again() 
         assert_eq!(h1.line("service exec db.1 ls /wal").unwrap(), "segment");
     }
     wait_for_db(h1, "h3", 2);
-    wait_for_volumes(h1, &["data h3 db.1", "wal h3 db.1"]);
+    wait_for_volumes(h1, &["data h2 obsolete", "data h3 db.1", "wal h2 obsolete", "wal h3 db.1"]);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_move_whose_manager_was_killed_is_finished_by_the_command_that_the_task_name
     eventually("all nodes are back", || h1.line("volume inspect --node h2 data").and_then(|_| h1.line("ps --node h3")));
     h1.line(&again).unwrap();
     wait_for_db(h1, "h3", 3);
-    wait_for_volumes(h1, &["data h3 db.1"]);
+    wait_for_volumes(h1, &["data h2 obsolete", "data h3 db.1"]);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_task_that_could_not_start_leaves_its_slot_free_even_if_the_image_filled_its
 }
 
 #[test]
-fn a_command_says_when_a_volume_keeps_its_options_or_an_update_cannot_start_first() {
+fn a_command_refuses_other_options_for_a_volume_and_says_when_an_update_cannot_start_first() {
     let Some(cluster) = cluster(1) else { return };
     let h1 = cluster.rconctl("h1");
     create(h1, "db", "");
@@ -100,15 +100,14 @@ fn a_command_says_when_a_volume_keeps_its_options_or_an_update_cannot_start_firs
     assert_eq!(warning(&["--label-add", "a=b"]), "");
     assert!(warning(&["--update-order", "start-first"]).contains("writes to the local volume `data`, so it is updated stop-first"));
     let tmpfs = "src=data,dst=/data,volume-opt=type=tmpfs,volume-opt=device=tmpfs";
-    assert!(
-        warning(&["--mount-add", tmpfs]).contains("volume `data` exists on node h1 with another driver or other options, and is unchanged")
-    );
-    wait_for_db(h1, "h1", 2);
+    let refusal = h1.fail(&["service", "update", "--detach", "--mount-add", tmpfs, "db"]).unwrap();
+    assert!(refusal.contains("volume `data` exists on node h1 with another driver or other options"), "{refusal}");
+    wait_for_db(h1, "h1", 1);
 
     assert!(h1.line("volume rm --node h1 data").unwrap_err().to_string().contains("`rconctl service scale db=0`"));
     h1.line("service scale --detach db=0").unwrap();
-    eventually("the volume can be removed", || h1.line("volume rm --node h1 data"));
-    h1.line("service scale --detach db=1").unwrap();
+    eventually("the volume can be removed", || h1.line("volume rm --force --node h1 data"));
+    h1.run(&["service", "update", "--detach", "--replicas", "1", "--mount-add", tmpfs, "db"]).unwrap();
     wait_for_db(h1, "h1", 1);
     eventually("the volume has the new options", || {
         ensure!(h1.object(&["volume", "inspect", "data"])?["Options"]["type"] == "tmpfs");

@@ -1,7 +1,7 @@
 //! The data of a service is not pruned, not mistaken for another volume, and not replaced by an empty directory.
 
 use anyhow::ensure;
-use rcon_tests::{Docker, IMAGE, Rconctl, Terminal, eventually};
+use rcon_tests::{Docker, IMAGE, Rconctl, eventually};
 use serde_json::{Value, json};
 
 use super::{cluster, create, create_on_h2, lab_file, wait_for_db, wait_for_volumes};
@@ -23,7 +23,7 @@ fn stop_db(manager: Rconctl<'_>, node: Rconctl<'_>) {
 }
 
 #[test]
-fn no_prune_takes_the_volume_of_a_stopped_service_and_a_removal_asks_first() {
+fn no_prune_takes_the_volume_of_a_stopped_service_and_a_removal_needs_force() {
     let Some(cluster) = cluster(2) else { return };
     let (h1, h2) = (cluster.rconctl("h1"), cluster.rconctl("h2"));
     create_on_h2(&cluster, "");
@@ -32,13 +32,7 @@ fn no_prune_takes_the_volume_of_a_stopped_service_and_a_removal_asks_first() {
     says(h2, "volume prune -af", true, "kept volume `data`: it is the only copy of the data of service db");
     let pruned = Docker::rcon(&cluster.lab, "h2").request("POST", "/v1.41/volumes/prune", &Value::Null).unwrap().json();
     assert!(pruned["VolumesDeleted"] == json!([]) && pruned["Warnings"][0].as_str().unwrap().contains("`data`"), "{pruned}");
-    let remove = |host: &str, arguments: &[&str], answer: &str| {
-        let mut terminal = Terminal::rconctl(&cluster.lab, host, arguments);
-        terminal.expect("the data of service db");
-        terminal.press(answer);
-        terminal.finish().success()
-    };
-    assert!(!remove("h1", &["volume", "rm", "--node", "h2", "data"], "n\n"));
+    says(h1, "volume rm --node h2 data", false, "the data of service db");
 
     cluster.lab.kill("h1", None).unwrap();
     says(h2, "volume prune -af", true, "kept volume `data`: it may be the only copy of the data of service db");
@@ -50,7 +44,8 @@ fn no_prune_takes_the_volume_of_a_stopped_service_and_a_removal_asks_first() {
     says(h2, "swarm leave", true, "volume `data` is the only copy of the data of service db");
     says(h2, "volume prune -af", true, "this host has left the cluster");
     assert_eq!(h2.line("volume ls -q").unwrap(), "data");
-    assert!(remove("h2", &["volume", "rm", "data"], "y\n"));
+    says(h2, "volume rm data", false, "add --force");
+    says(h2, "volume rm --force data", true, "the data of service db");
     assert_eq!(h2.line("volume ls -q").unwrap(), "");
 }
 
@@ -65,7 +60,8 @@ fn a_manager_says_on_which_node_the_volume_of_a_service_is() {
     let docker = Docker::rcon(&cluster.lab, "h1");
     assert!(docker.request("GET", "/volumes/data", &Value::Null).unwrap().json()["message"].as_str().unwrap().contains(location));
 
-    says(h1, &format!("run --rm --network none -v data:/data {IMAGE} true"), true, location);
+    says(h1, &format!("run --rm --network none -v data:/data {IMAGE} true"), false, location);
+    says(h1, "volume create data", true, location);
     for (line, succeeds) in [("volume inspect data", true), (export.as_str(), false), ("volume clone data copy", false)] {
         says(h1, line, succeeds, location);
     }
@@ -82,8 +78,11 @@ fn a_manager_says_on_which_node_the_volume_of_a_service_is() {
 fn an_export_names_the_copies_of_other_slots_unless_its_node_was_chosen() {
     let Some(cluster) = cluster(2) else { return };
     let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));
-    create_on_h2(&cluster, "--replicas-max-per-node 1");
-    h1.line("service scale db=2").unwrap();
+    create_on_h2(&cluster, "");
+    create(h1, "other", "--constraint node.hostname==h1 --env OTHER=1");
+    h1.wait_for_task_error("other", "volume forget");
+    h1.line("volume forget -f --service other data").unwrap();
+    eventually("it has written", || h1.line("service exec other.1 test -s /data/starts"));
     says(h1, &format!("volume export -o {archive} data"), true, "volume `data` of db.1 is on node h2");
     assert_eq!(h1.finish(&["volume", "export", "--node", "h1", "-o", &archive, "data"]).unwrap().stderr, "");
     says(h1, "volume forget -f --from h2 data", true, "has the data of volume `data`; it is kept as obsolete");
@@ -138,8 +137,8 @@ fn the_remedies_for_a_mistaken_forget_and_for_a_late_import_work() {
     let import = format!("volume import --node h2 data {archive}");
     says(h1, &import, false, "`rconctl service scale db=0`");
     h1.line("service scale db=0").unwrap();
-    says(h1, &import, false, "`rconctl volume rm --node h2 data`");
-    h1.line("volume rm --node h2 data").unwrap();
+    says(h1, &import, false, "`rconctl volume rm -f --node h2 data`");
+    h1.line("volume rm -f --node h2 data").unwrap();
     h1.line(&import).unwrap();
     h1.line("service scale --detach db=1").unwrap();
     wait_for_db(h1, "h2", 2);

@@ -25,7 +25,7 @@ fn a_restored_backup_is_adopted_while_the_old_node_is_down_and_its_copy_is_kept_
     wait_for_volumes(h1, &["data h2 obsolete", "data h3 db.1"]);
     h1.line("node update --availability drain h3").unwrap();
     h1.wait_for_task_error("db", "volume `data` is on node h3");
-    assert!(h1.line("volume move data h2").unwrap_err().to_string().contains("`rconctl volume rm --node h2 data`"));
+    assert!(h1.line("volume move data h2").unwrap_err().to_string().contains("`rconctl volume rm --force --node h2 data`"));
     eventually("the old task's container does not keep the obsolete copy", || h1.line("volume rm --node h2 data"));
     h1.line(&advised(h1, "volume move")).unwrap();
     wait_for_db(h1, "h2", 3);

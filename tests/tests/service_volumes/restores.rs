@@ -22,10 +22,10 @@ fn after_a_restore_from_before_a_move_the_slot_names_the_adopt_that_finds_its_vo
     restore_from_before(&cluster, || drop(h1.line("volume move data h3").unwrap()));
 
     h1.wait_for_task_error("db", "after its backup volume `data` was used on node h3");
-    wait_for_volumes(h1, &["data h2 db.1 missing", "data h3"]);
-    h1.line(&advised(h1, "volume adopt")).unwrap();
+    assert!(h1.running_tasks("db").unwrap().is_empty());
+    h1.line(&advised(h1, "volume adopt --from h2 data h3")).unwrap();
     wait_for_db(h1, "h3", 3);
-    wait_for_volumes(h1, &["data h3 db.1"]);
+    wait_for_volumes(h1, &["data h2 obsolete", "data h3 db.1"]);
 }
 
 #[test]

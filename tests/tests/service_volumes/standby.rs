@@ -76,9 +76,10 @@ fn after_a_host_is_lost_its_standby_is_promoted_and_the_old_copy_is_kept_but_nev
     wait_for_volumes(h1, &["data h2 obsolete", "data h3 db.1"]);
     h2.line("system prune --force --volumes").unwrap();
     h2.line("volume prune --all --force").unwrap();
-    assert_eq!(h2.line(&old_files).unwrap(), "started\nstarted\nlate");
+    let saved = shell(&cluster, "h1", "rconctl volume export --node h2 data | tar -xO ./late").unwrap();
+    assert_eq!(saved.trim(), "late");
 
-    eventually("the old copy is removed", || h1.line("volume rm --node h2 data"));
+    eventually("the old copy is removed", || h1.line("volume rm --force --node h2 data"));
     assert_eq!(h1.wait_until_replicated("data").node, "h2");
     h1.line("volume promote data").unwrap();
     wait_for_db(h1, "h2", 4);

@@ -79,5 +79,7 @@ fn a_database_keeps_committing_and_a_half_done_move_is_finished_after_the_upgrad
     assert_eq!(database.wait_for_task_after(&task.id).node, "h2");
     h1.line("volume move data h3").unwrap();
     database.assert_no_commit_is_lost("after its move");
-    wait_for_volumes(&cluster, |rows| rows == ["blobs h3", "data h3", "index h3"]);
+    wait_for_volumes(&cluster, |rows| {
+        rows == ["blobs h2 obsolete", "blobs h3", "data h2 obsolete", "data h3", "index h2 obsolete", "index h3"]
+    });
 }

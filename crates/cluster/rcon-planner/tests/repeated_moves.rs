@@ -1,9 +1,9 @@
-//! When `volume move` takes the copy on its destination for the result of an earlier attempt.
+//! When `volume move` takes the copy on its destination for the result of an earlier attempt, or for an original that it may replace.
 
 use rcon_planner::volumes::begin_move;
 use rcon_proto::v1::{
     self, VolumeContent,
-    VolumeMovePhase::{Committed, Unrecorded},
+    VolumeMovePhase::{self, Committed, Unrecorded},
 };
 use rcon_types::{Failure, FailureKind};
 
@@ -11,11 +11,6 @@ use crate::harness::{Cluster, log::node_id, specs::*, upgrade::WITHOUT_IDS};
 
 fn plan(cluster: &Cluster, from: &str, to: u16) -> Result<v1::VolumeMove, Failure> {
     begin_move(&cluster.log.state, "data", from, node_id(to), cluster.log.now_ms).map(|decision| decision.answer)
-}
-
-/// The volumes whose originals a repeated move would remove.
-fn originals(cluster: &Cluster, from: &str, to: u16) -> Vec<String> {
-    plan(cluster, from, to).unwrap().volumes.into_iter().map(|volume| volume.name).collect()
 }
 
 /// Commits a move, and leaves its original.
@@ -48,22 +43,20 @@ fn the_volume_of_another_replica_is_not_taken_for_the_result_of_a_move() {
 }
 
 #[test]
-fn an_original_is_removed_only_for_the_copy_that_was_made_of_it() {
+fn a_move_is_repeated_only_for_the_copy_that_it_has_made() {
     let mut cluster = running(2);
     commit_move(&mut cluster, "h1", 3);
     assert_eq!(plan(&cluster, "h1", 2).unwrap().phase(), Unrecorded);
     assert_eq!(plan(&cluster, "", 2).unwrap_err().kind, FailureKind::InvalidArgument);
-    assert!(plan(&cluster, "h2", 2).unwrap().volumes.is_empty());
 
     commit_move(&mut cluster, "h2", 4);
-    for (from, source, to) in [("h1", 1, 3), ("", 1, 3), ("h2", 2, 4), ("", 2, 4)] {
-        let again = plan(&cluster, from, to).unwrap();
-        assert_eq!((&again.from_node_id[..], again.volumes.len()), (&node_id(source).to_bytes()[..], 1));
+    for (from, to) in [("h1", 3), ("", 3), ("h2", 4), ("", 4)] {
+        assert_eq!(plan(&cluster, from, to).unwrap().phase(), Committed, "from {from} to h{to}");
     }
 }
 
 #[test]
-fn an_original_is_not_removed_for_an_earlier_move_from_its_node() {
+fn an_earlier_move_from_a_node_is_not_taken_for_a_later_one() {
     let mut cluster = running(2);
     for (from, to) in [(1, 3), (2, 1)] {
         commit_move(&mut cluster, &format!("h{from}"), to);
@@ -73,27 +66,32 @@ fn an_original_is_not_removed_for_an_earlier_move_from_its_node() {
     assert_eq!(plan(&cluster, "h1", 3).unwrap().phase(), Unrecorded);
     assert_eq!(plan(&cluster, "", 3).unwrap_err().kind, FailureKind::InvalidArgument);
     // Both slots have run on h1, so only the record tells them apart.
-    assert_eq!(plan(&cluster, "h1", 4).unwrap().volumes.len(), 1);
+    assert_eq!(plan(&cluster, "h1", 4).unwrap().phase(), Committed);
 }
 
 #[test]
-fn an_original_is_not_removed_for_a_backup_that_replaced_its_copy() {
+fn a_move_back_replaces_the_original() {
     let mut cluster = running(1);
-    commit_move(&mut cluster, "h1", 2);
-    cluster.put_volume(2, "data", VolumeContent::Data);
-    assert!(plan(&cluster, "", 2).unwrap().volumes.is_empty());
+    commit_move(&mut cluster, "", 2);
+    let back = plan(&cluster, "", 1).unwrap();
+    assert_eq!(
+        (back.phase(), &back.volumes[0].abandoned_move_ids[..]),
+        (VolumeMovePhase::Copy, &[cluster.disks[&1]["data"].created_ms][..])
+    );
+    commit_move(&mut cluster, "", 1);
+    assert_eq!(cluster.copies(), ["data h1 web.1", "data h2 obsolete"]);
 }
 
 #[test]
-fn each_original_of_a_slot_is_removed_only_for_its_own_copy() {
-    let mut cluster = Cluster::new(1);
-    cluster.create(web(1).volume("local").named_volume("logs", "local"));
-    cluster.run(10);
-    cluster.add_node(2);
-    commit_move(&mut cluster, "h1", 2);
-    assert_eq!(originals(&cluster, "", 2), ["data", "logs"]);
-    cluster.put_volume(2, "logs", VolumeContent::Data);
-    assert_eq!(originals(&cluster, "", 2), ["data"]);
+fn no_move_replaces_an_original_whose_copy_was_given_up() {
+    let mut cluster = running(1);
+    commit_move(&mut cluster, "", 2);
+    cluster.put_volume(3, "data", VolumeContent::Data);
+    cluster.adopt("data", 3, "").unwrap();
+    cluster.run(30);
+    for node in [1, 2] {
+        assert_eq!(plan(&cluster, "", node).unwrap_err().kind, FailureKind::AlreadyExists);
+    }
 }
 
 #[test]
@@ -108,7 +106,7 @@ fn a_move_is_finished_after_the_volume_of_another_replica_was_given_up() {
             cluster.forget("data", "h2", "").unwrap();
         }
         cluster.run(30);
-        assert_eq!(originals(&cluster, "h1", 3), ["data"], "adopts: {adopts}");
+        assert_eq!(plan(&cluster, "h1", 3).unwrap().phase(), Committed, "adopts: {adopts}");
     }
 }
 
@@ -118,7 +116,7 @@ fn an_original_on_a_removed_node_does_not_hide_a_later_one() {
     commit_move(&mut cluster, "h1", 2);
     cluster.remove_node(1);
     commit_move(&mut cluster, "h2", 3);
-    assert_eq!(originals(&cluster, "h2", 3), ["data"]);
+    assert_eq!(plan(&cluster, "h2", 3).unwrap().phase(), Committed);
 }
 
 #[test]
@@ -130,27 +128,12 @@ fn a_move_is_finished_after_its_source_has_joined_again() {
     cluster.log.describe_node(6, |description| description.hostname = "h1".into());
     cluster.disks.insert(6, cluster.disks[&1].clone());
     cluster.run(5);
-    assert_eq!(plan(&cluster, "h1", 3).unwrap().from_node_id, node_id(6).to_bytes()[..]);
+    assert_eq!(plan(&cluster, "h1", 3).unwrap().phase(), Committed);
     assert_eq!(plan(&cluster, "h1", 2).unwrap().phase(), Unrecorded);
 }
 
 #[test]
-fn an_original_is_not_removed_for_a_new_volume_that_replaced_its_copy() {
-    let mut cluster = running(1);
-    commit_move(&mut cluster, "h1", 2);
-    cluster.disconnect(2);
-    cluster.forget("data", "", "").unwrap();
-    cluster.run(30);
-    let node = cluster.nodes_of("web")[0];
-    assert!(plan(&cluster, "", node).unwrap().volumes.is_empty());
-
-    commit_move(&mut cluster, "", 5);
-    cluster.remove_service("web");
-    assert_eq!(plan(&cluster, &format!("h{node}"), 5).unwrap().volumes.len(), 1);
-}
-
-#[test]
-fn the_original_of_a_stored_move_that_names_no_successor_is_never_removed() {
+fn a_stored_move_that_names_no_successor_is_not_taken_for_this_one() {
     let mut cluster = running(2);
     commit_move(&mut cluster, "h1", 3);
     cluster.store_as(WITHOUT_IDS);

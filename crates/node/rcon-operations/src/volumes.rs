@@ -6,11 +6,17 @@ mod needed;
 
 use std::sync::Arc;
 
-use rcon_engine::{Engine, EngineError, KeptFiles, RemovalCondition, VolumeInfo, VolumeRequest};
+use rcon_engine::{Engine, EngineError, VolumeInfo, VolumeRequest};
 use rcon_image::Packing;
-use rcon_membership::{service_volumes::ServiceVolumes, volume_inventory::VolumeInventory};
+use rcon_membership::{
+    service_volumes::{SEPARATE_COPY_LABEL, ServiceVolumes},
+    volume_inventory::VolumeInventory,
+};
 use rcon_peers::volumes::ClusterVolumes;
-use rcon_proto::v1;
+use rcon_proto::{
+    v1,
+    volumes::{is_shared, local_name},
+};
 use rcon_session::{events::EventLog, ledger::Ledger};
 use rcon_types::{ContainerId, Failure, FailureKind, VolumeName};
 
@@ -62,10 +68,15 @@ impl Volumes {
     }
 
     /// Creates a volume. One that exists with the same driver and options is not an error.
-    pub async fn create(&self, asked: v1::CreateVolumeRequest) -> Result<v1::VolumeView, Failure> {
-        let name = asked.name.clone();
+    pub async fn create(&self, mut asked: v1::CreateVolumeRequest) -> Result<v1::VolumeView, Failure> {
+        let is_local = !is_shared(&asked.driver, &asked.options);
+        let elsewhere = if is_local { Box::pin(self.services.elsewhere(&asked.name)).await.ok().flatten() } else { None };
+        if elsewhere.is_some() {
+            asked.labels.insert(SEPARATE_COPY_LABEL.to_owned(), "true".to_owned());
+        }
         let created = self.published(view(self.engine.create_volume(parse(asked)?).await?)).await;
-        Ok(v1::VolumeView { warnings: self.location_warnings(&name).await, ..created })
+        let warning = elsewhere.filter(|_| !self.is_addressed()).map(|elsewhere| elsewhere.warning());
+        Ok(v1::VolumeView { warnings: Vec::from_iter(warning), ..created })
     }
 
     /// The volumes that match the filters, of this host or of all nodes.
@@ -73,7 +84,7 @@ impl Volumes {
         if asked.cluster {
             return self.cluster.list(&asked).await;
         }
-        let mut volumes = self.engine.volumes(&asked.filters)?;
+        let mut volumes = Box::pin(self.filtered(&asked.filters)).await?;
         volumes.iter_mut().for_each(|volume| volume.users.retain(|user| self.finished_task(user).is_none()));
         let sizes = if asked.sizes { self.engine.measure_volumes(&volumes, VOLUME_MEASUREMENT).await? } else { vec![None; volumes.len()] };
         let listed = |(volume, size_bytes)| v1::VolumeView { node: self.hostname.clone(), size_bytes, ..view(volume) };
@@ -90,45 +101,34 @@ impl Volumes {
 
     /// The settings and users of one volume.
     pub fn inspect(&self, volume: &str) -> Result<v1::VolumeView, Failure> {
-        Ok(view(self.engine.volume(volume)?))
+        Ok(view(self.engine.volume(&local_name(volume))?))
     }
 
     /// Removes a volume that no container uses, with its files.
     pub async fn remove(&self, asked: v1::RemoveVolumeRequest) -> Result<(), Failure> {
-        self.remove_or_keep_files(asked).await.map(drop)
+        let name = local_name(&asked.volume);
+        if asked.files_only {
+            return Ok(self.published(self.engine.clear_volume(&name, asked.generation).await).await?);
+        }
+        self.release(&name).await?;
+        match self.engine.remove_volume(&name, asked.force, asked.generation).await {
+            Err(EngineError::UnknownVolume(_)) if asked.force => {}
+            other => other.map_err(|error| self.with_service_hint(error))?,
+        }
+        self.inventory.publish().await;
+        Ok(())
     }
 
-    /// Returns a warning if the files had to be kept.
-    async fn remove_or_keep_files(&self, asked: v1::RemoveVolumeRequest) -> Result<Option<String>, Failure> {
-        if asked.files_only && asked.fingerprint.is_some() {
-            return Err(Failure::new(FailureKind::InvalidArgument, "`fingerprint` cannot be combined with `files_only`"));
-        }
-        if asked.files_only {
-            return Ok(self.published(self.engine.clear_volume(&asked.volume, asked.generation).await).await.map(|()| None)?);
-        }
-        let users = self.engine.volume(&asked.volume).map(|volume| volume.users).unwrap_or_default();
-        // Any other user keeps the volume, and then the finished tasks keep their logs.
+    /// Removes the containers of finished tasks that mount a volume. Any other user keeps the volume, and then they keep their logs.
+    pub async fn release(&self, name: &str) -> Result<(), Failure> {
+        let users = self.engine.volume(name).map(|volume| volume.users).unwrap_or_default();
         for container in users.iter().map(|user| self.finished_task(user)).collect::<Option<Vec<_>>>().unwrap_or_default() {
             match self.engine.remove(container, false, true).await {
                 Err(EngineError::Unknown(_)) => {}
                 other => other?,
             }
         }
-        let condition = RemovalCondition { generation: asked.generation, fingerprint: asked.fingerprint };
-        let kept = match self.engine.remove_volume_if(&asked.volume, asked.force, condition).await {
-            Err(EngineError::UnknownVolume(_)) if asked.force => None,
-            other => other.map_err(|error| self.with_service_hint(error))?,
-        };
-        self.inventory.publish().await;
-        Ok(kept.map(|KeptFiles { directory, reason }| {
-            let (node, directory) = (&self.hostname, directory.display());
-            format!("{reason}; the old files stay in `{directory}` on node {node}; check them for later writes before you delete them")
-        }))
-    }
-
-    /// The fingerprint of a volume's files, which must be the expected one if the request has that.
-    pub async fn fingerprint(&self, asked: &v1::FingerprintVolumeRequest) -> Result<v1::VolumeFingerprint, Failure> {
-        Ok(v1::VolumeFingerprint { fingerprint: self.engine.volume_fingerprint(&asked.volume, asked.expected).await? })
+        Ok(())
     }
 
     /// The container of an unfinished task cannot be removed by hand, so the hint names its service.
@@ -163,7 +163,7 @@ impl Volumes {
             v1::Compression::Gzip => Packing::Gzip,
             v1::Compression::Zstd => Packing::Zstd,
         };
-        Ok(archive::pieces_and_warnings(self.engine.export_volume(&asked.volume, packing, asked.pause)?))
+        Ok(archive::pieces_and_warnings(self.engine.export_volume(&local_name(&asked.volume), packing, asked.pause)?))
     }
 
     /// Creates a volume from an archive. Nothing is kept of an incomplete upload.
@@ -183,7 +183,7 @@ impl Volumes {
         {
             let node =
                 if self.is_addressed() { format!("--node {} ", rcon_rules::text::shell_word(&self.hostname)) } else { String::new() };
-            let hint = format!("give the name of a new volume, or delete this one and its files with `rconctl volume rm {node}{name}`");
+            let hint = format!("give the name of a new volume, or delete this one and its files with `rconctl volume rm -f {node}{name}`");
             return Failure::from(error).hint(hint);
         }
         self.with_service_hint(error)
@@ -193,7 +193,7 @@ impl Volumes {
     pub async fn copy(&self, asked: v1::CopyVolumeRequest) -> Result<v1::VolumeView, Failure> {
         let v1::CopyVolumeRequest { source, target, pause } = asked;
         let target = parse(target.unwrap_or_default())?;
-        let (cloned, warnings) = self.engine.clone_volume(&source, target, pause).await?;
+        let (cloned, warnings) = self.engine.clone_volume(&local_name(&source), target, pause).await?;
         Ok(self.published(v1::VolumeView { warnings, ..view(cloned) }).await)
     }
 

@@ -1,18 +1,16 @@
 //! Asking the nodes for their volumes, and moving one.
 
-mod comparison;
-mod fingerprint;
 mod listing;
 mod slot_move;
 mod unused_move;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use rcon_image::changed_files;
 use rcon_membership::{control::Control, members::Member};
 use rcon_proto::{
     convert::id_bytes,
     v1::{self, import_volume_request::Part},
+    volumes::local_name,
 };
 use rcon_rpc::{
     Channel,
@@ -25,7 +23,6 @@ use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use self::fingerprint::written_to;
 use super::client::Peers;
 
 /// How long a node may take to list its volumes.
@@ -103,22 +100,22 @@ impl ClusterVolumes {
     }
 
     /// Streams a volume into a new or empty one on another node, which gets `created_ms`. Its warnings say what was not kept.
-    /// The fingerprint is that of the original.
-    async fn copy(&self, volume: &v1::VolumeView, from: &Member, to: &Member, created_ms: u64) -> Result<(v1::VolumeView, u64), Failure> {
+    async fn copy(&self, volume: &v1::VolumeView, from: &Member, to: &Member, created_ms: u64) -> Result<v1::VolumeView, Failure> {
         let existing = self.volume_on(to, &volume.name).await?;
         check_destination(volume, existing.as_ref(), to)?;
         let (mut source, mut target) = (self.client(from)?, self.client(to)?);
-        let fingerprint = self.fingerprint(from, &volume.name).await?;
         let archive = source.export(export_to_copy(&volume.name)).await.map_err(status_to_failure)?.into_inner();
         let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), created_ms, ..Default::default() };
         let (sender, messages) = mpsc::channel(PIECES);
         let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
         // Where both failed, the sender's end is the reason.
-        let left_out =
-            fed.map_err(|failure| failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname)))?;
-        if let Some(files) = changed_files(&left_out) {
-            return Err(written_to(&volume.name, from, &format!("files changed while they were read: {files}")));
-        }
+        let left_out = fed.map_err(|mut failure| {
+            // The hint for a changed volume names a flag that only exports have.
+            if failure.kind == FailureKind::FailedPrecondition {
+                failure.hint = Some(format!("stop whatever writes to it on node `{}`, and run the same command again", from.hostname));
+            }
+            failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname))
+        })?;
         let during = format!("could not write volume `{}` on node `{}`", volume.name, to.hostname);
         let moved = match imported.map_err(status_to_failure) {
             Ok(moved) => moved.into_inner(),
@@ -132,7 +129,7 @@ impl ClusterVolumes {
         };
         let warnings = left_out.iter().chain(&moved.warnings).map(|warning| format!("volume `{}`: {warning}", volume.name)).collect();
         let is_empty = self.volume_on(to, &moved.name).await?.and_then(|filled| filled.is_empty);
-        if has_its_files(&moved) { Ok((v1::VolumeView { warnings, is_empty, ..moved }, fingerprint)) } else { Err(name_taken(volume, to)) }
+        if has_its_files(&moved) { Ok(v1::VolumeView { warnings, is_empty, ..moved }) } else { Err(name_taken(volume, to)) }
     }
 
     /// Fails if a copy has been removed, emptied or opened for writing since it was listed.
@@ -170,6 +167,12 @@ impl ClusterVolumes {
     }
 }
 
+/// What the cluster calls a node's volume: the path, if it is the record of a bound directory.
+#[must_use]
+pub fn cluster_name<'a>(name: &'a str, options: &'a BTreeMap<String, String>) -> &'a str {
+    options.get("device").filter(|path| local_name(path) == name).map_or(name, String::as_str)
+}
+
 /// Asks for the volumes whose names contain this one.
 fn named(name: &str) -> v1::ListVolumesRequest {
     v1::ListVolumesRequest { filters: vec![format!("name={name}")], contents: true, ..Default::default() }
@@ -196,7 +199,7 @@ fn check_destination(volume: &v1::VolumeView, existing: Option<&v1::VolumeView>,
 
 fn name_taken(volume: &v1::VolumeView, to: &Member) -> Failure {
     Failure::new(FailureKind::AlreadyExists, format!("node `{}` already has a volume `{}`", to.hostname, volume.name))
-        .hint(format!("if its files are not needed, remove it first: `rconctl volume rm --node {} {}`", to.hostname, volume.name))
+        .hint(format!("if its files are not needed, remove it first: `rconctl volume rm --force --node {} {}`", to.hostname, volume.name))
 }
 
 fn changed(name: &str) -> Failure {
@@ -215,7 +218,7 @@ async fn volumes_of(channel: Channel, asked: &v1::ListVolumesRequest) -> Result<
 }
 
 /// Hands an archive on. Without its last message, which only comes after a whole one, nothing is kept on the other side.
-/// Returns the warnings of its last piece. If they name changed files, the copy may lack those changes and is not completed.
+/// Returns the warnings of its last piece.
 async fn feed(
     mut archive: Streaming<v1::TarPiece>,
     head: v1::CreateVolumeRequest,
@@ -229,7 +232,6 @@ async fn feed(
                 warnings = piece.warnings;
                 Part::Data(piece.data)
             }
-            None if changed_files(&warnings).is_some() => break,
             None => {
                 let _ = sender.send(v1::ImportVolumeRequest { part: Some(Part::Complete(true)) }).await;
                 break;

@@ -65,8 +65,7 @@ fn assert_moves_end(cluster: &Cluster) {
     for (name, node) in moves {
         cluster.rconctl("h1").line(&format!("volume move --detach {name} {node}")).unwrap();
     }
-    // After its reboot, h2 cannot tell that nothing has written to the original, so the move leaves it to the operator.
-    cluster.rconctl("h1").line("volume rm --force --node h2 committed").unwrap();
+    cluster.rconctl("h1").line("volume rm --node h2 stopping copying committed").unwrap();
     for (name, node) in moves {
         assert_origin(cluster, name, &format!("{name}.1 on h2"));
         eventually_prints(cluster, "h1", &format!("{} | xargs", list_copies(name)), node);

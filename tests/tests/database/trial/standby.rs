@@ -86,6 +86,6 @@ impl Trial<'_> {
         assert!(lost.iter().all(|key| !stored.contains(key)), "the promoted copy has a gap in {lost:?}");
         println!("  {} commits after the recovery point are lost", lost.len());
         self.given_up.extend(lost);
-        eventually("the old copy is removed", || manager.line(&format!("volume rm --node {primary} data")));
+        eventually("the old copy is removed", || manager.line(&format!("volume rm --force --node {primary} data")));
     }
 }

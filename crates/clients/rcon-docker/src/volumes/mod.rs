@@ -64,7 +64,7 @@ async fn update(State(api): State<Api>, Path(name): Path<String>) -> ApiError {
 async fn remove(State(api): State<Api>, Path(name): Path<String>, query: Query) -> ApiResult {
     let force = query.flag("force");
     let request = v1::RemoveVolumeRequest { volume: name.clone(), force, ..Default::default() };
-    let Err(failure) = Box::pin(api.operations.volumes.remove_with_warning(request)).await else { return Ok(no_content()) };
+    let Err(failure) = Box::pin(api.operations.volumes.remove_unless_needed(request)).await else { return Ok(no_content()) };
     // `force` ignores a missing volume, so its files still exist. A client would take 404 to mean that they are gone.
     if force && failure.kind == FailureKind::NotFound {
         return Err(ApiError { status: StatusCode::CONFLICT, ..failure.into() });

@@ -39,6 +39,25 @@ pub(crate) fn check(before: &State, after: &State, changed: &[&str], unprotect: 
     Ok(())
 }
 
+/// Refuses a specification whose mounts would give it other volumes than it means. Rollbacks are not checked.
+///
+/// `after` lacks the services that the change removes. `deployed` has the names of all services of a deploy.
+pub(crate) fn check_volumes(
+    before: &State,
+    after: &State,
+    spec: &v1::ServiceSpec,
+    deployed: Option<&BTreeSet<String>>,
+) -> Result<(), Failure> {
+    volumes::check_names(before, after, spec, deployed)?;
+    volumes::check_settings(before, before.spec_named(&spec.name), spec)
+}
+
+/// [`check_volumes`] for the `changed` services of a deploy. The error names one of them.
+pub(crate) fn check_deploy(before: &State, after: &State, changed: &[&str], deployed: &BTreeSet<String>) -> Result<(), (String, Failure)> {
+    let mut specs = changed.iter().filter(|name| deployed.contains(**name)).filter_map(|name| after.spec_named(name));
+    specs.try_for_each(|spec| check_volumes(before, after, spec, Some(deployed)).map_err(|failure| (spec.name.clone(), failure)))
+}
+
 /// The warnings for a service that a change has stored. `deployed` has the names of all services of a deploy.
 pub(crate) fn warnings(before: &State, after: &State, name: &str, deployed: Option<&BTreeSet<String>>) -> Vec<String> {
     let old = find(before, name).map(|(_, old)| old);
@@ -55,7 +74,6 @@ pub(super) fn warnings_since(
     let Some(spec) = state.service(id).and_then(|service| service.spec.as_ref()) else { return Vec::new() };
     let mut warnings = volumes::warnings(state, old, spec);
     warnings.extend(cluster_ports::warnings(state, spec));
-    warnings.extend(volumes::name_clashes(state, old, spec, deployed));
     warnings.extend(rcon_planner::platform_warning(state, old, spec));
     warnings.extend(routes::warnings(state, id));
     warnings.extend(if deployed.is_some() {

@@ -19,7 +19,7 @@ pub(super) async fn find(
     node: NodeId,
     request: v1::FindNeededVolumesRequest,
 ) -> Result<v1::FindNeededVolumesResponse, Failure> {
-    let v1::FindNeededVolumesRequest { names, locate } = request;
+    let v1::FindNeededVolumesRequest { names, locate, global_services } = request;
     if names.len() > MAX_NAMES {
         return Err(Failure::new(FailureKind::InvalidArgument, format!("a node asks about at most {MAX_NAMES} volumes at a time")));
     }
@@ -27,10 +27,11 @@ pub(super) async fn find(
     let only: BTreeSet<String> = only_copies(&state, node).into_iter().map(|copy| copy.name).collect();
     let needed = |name: String| {
         let mut services = services_needing(&state, &name, node);
+        let kept_for = global_services.get(&name).filter(|service| state.service_by_name(service).is_some() && !services.contains(service));
+        services.extend(kept_for.cloned());
         services.truncate(NAMED_SERVICES);
         (!services.is_empty()).then(|| v1::NeededVolume { is_only_copy: only.contains(&name), name, services })
     };
-    let may_locate = !locate.is_empty() && state.reported_volume(&locate, node).is_some();
-    let copies = if may_locate { recorded_copies(&state, &locate) } else { Vec::new() };
+    let copies = if locate.is_empty() { Vec::new() } else { recorded_copies(&state, &locate) };
     Ok(v1::FindNeededVolumesResponse { volumes: names.into_iter().filter_map(needed).collect(), copies })
 }

@@ -13,8 +13,8 @@ pub(super) fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -
     let copies: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| !copy.external).collect();
     let arrived = copies.iter().copied().find(|copy| copy.node() == Some(to));
     if from.is_empty() {
-        let is_unfinished = |arrived: &&v1::VolumeCopy| !arrived.is_mountable() || node_of_original(state, arrived).is_some();
-        return match copies.iter().copied().find(|copy| copy.destination() == Some(to)).or(arrived.filter(is_unfinished)) {
+        let has_moved = |arrived: &&v1::VolumeCopy| !arrived.is_mountable() || node_of_original(state, arrived).is_some();
+        return match copies.iter().copied().find(|copy| copy.destination() == Some(to)).or(arrived.filter(has_moved)) {
             None if copies.len() > 1 => Err(several(state, name, &copies)),
             meant => Ok(meant.or(copies.first().copied())),
         };
@@ -39,7 +39,7 @@ pub(super) fn node_of_original(state: &State, copy: &v1::VolumeCopy) -> Option<N
     state.volume_copies(&copy.name).find(|(node, old)| state.node(*node).is_some() && is_original_of(old, copy)).map(|(node, _)| node)
 }
 
-/// Whether a move has made `copy` of `old`, so that it may remove that.
+/// Whether a move has made `copy` of `old`.
 pub(super) fn is_original_of(old: &v1::VolumeCopy, copy: &v1::VolumeCopy) -> bool {
     old.moved_generation.is_some() && old.successor_created_ms != 0 && old.successor_created_ms == copy.created_ms
 }

@@ -3,10 +3,13 @@
 //! The first marks the copies on the source, which stops their slots, and records the destination. The files are copied, and the second
 //! binds the slots to the destination. Until then the source is the right copy, so a move can be cancelled or begun again at any point.
 //! Each attempt has an id, and only the newest can commit. That makes it safe to remove what an earlier one has left on the destination.
+//!
+//! The original stays as an obsolete copy. A move back to its node replaces it like the remains of an attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
+    binds::is_path,
     convert::{self, id_bytes},
     v1::{self, VolumeCopyState, VolumeMovePhase},
     volumes::kept_original_hint,
@@ -17,8 +20,9 @@ use rcon_types::{Failure, FailureKind, NodeId};
 use super::{
     commands::{Decision, check_name_on, check_ready, is_unavailable, obsolete, record},
     listing::node_name,
+    lost_history::replacement,
     mounts,
-    move_source::{is_original_of, node_of_original, source},
+    move_source::{node_of_original, source},
     tasks::is_down,
 };
 use crate::scheduler::Room;
@@ -33,6 +37,7 @@ const REMEMBERED_ATTEMPTS: usize = 16;
 /// # Errors
 /// When the source is not clear or is down, the destination has such a volume, or a running task could not run there.
 pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64) -> Result<Decision<v1::VolumeMove>, Failure> {
+    refuse_path(state, name, to)?;
     check_ready(state, name)?;
     let Some(source) = source(state, name, from, to)? else { return Ok(Decision::default()) };
     if source.node().is_some_and(|node| state.replication_of(name, node).is_some()) {
@@ -42,6 +47,7 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
     }
     let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return arrived(state, name, to) };
     let copies = companions(state, source, from);
+    copies.iter().try_for_each(|copy| refuse_path(state, &copy.name, to))?;
     check_nodes(state, name, from, to)?;
     if let Some(other) = copies.iter().find(|copy| state.replication_of(&copy.name, from).is_some()) {
         let message = format!("a slot uses volume `{name}` together with `{}`, which has a standby", other.name);
@@ -99,6 +105,11 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
     if users(state, &copies, from).into_values().any(|is_active| is_active) {
         return Err(refused("a task still uses the volume on its old node"));
     }
+    let slots = copies.iter().flat_map(|copy| state.claims_on(&copy.name, Some(from)));
+    let is_left = |claim: &v1::VolumeClaim| !claim.target.is_empty() && claim.node() == Some(from) && !names.contains(claim.name.as_str());
+    if slots.flat_map(|claim| state.claims_of_slot(&claim.service, claim.slot)).any(is_left) {
+        return Err(refused("a task has changed an anonymous volume since the move began"));
+    }
     let mut edit = v1::EditVolumes::default();
     for (copy, volume) in moved.volumes.iter().filter_map(|volume| Some((state.volume_copy(&volume.name, from)?, volume))) {
         let there = record(state, &copy.name, to);
@@ -125,7 +136,7 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
     Ok(edit)
 }
 
-/// For a volume whose copy is on the destination: cancels a move away from there, and names what a move to there has left on its source.
+/// For a volume whose copy is on the destination: cancels a move away from there.
 fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeMove>, Failure> {
     let Some(copy) = state.volume_copy(name, to) else { return Ok(Decision::default()) };
     let copies = companions(state, copy, to);
@@ -139,13 +150,6 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
             None => "`rconctl volume ls --cluster` shows its copies, and `rconctl volume adopt` chooses another".to_owned(),
         };
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
-    }
-    if let Some(from) = node_of_original(state, copy) {
-        let left = |copy: &&v1::VolumeCopy| {
-            let generation = state.volume_copy(&copy.name, from).filter(|old| is_original_of(old, copy))?.moved_generation;
-            Some(v1::MovedVolume { name: copy.name.clone(), generation, created_ms: copy.created_ms, ..v1::MovedVolume::default() })
-        };
-        (answer.from_node_id, answer.volumes) = (id_bytes(from), copies.iter().filter_map(left).collect());
     }
     Ok(Decision { edit: v1::EditVolumes { copies: cancelled, ..v1::EditVolumes::default() }, answer })
 }
@@ -190,6 +194,15 @@ fn users(state: &State, copies: &[&v1::VolumeCopy], node: NodeId) -> BTreeMap<St
     tasks.filter_map(|task| Some((task.name(&state.template_of(task)?.service_name), task.is_active()))).collect()
 }
 
+fn refuse_path(state: &State, name: &str, to: NodeId) -> Result<(), Failure> {
+    if !is_path(name) {
+        return Ok(());
+    }
+    let (host, path) = (node_name(state, name, to), name.escape_debug());
+    let hint = format!("stop its services, copy the directory to {host}, and run `rconctl volume adopt {path} {host}`");
+    Err(Failure::new(FailureKind::FailedPrecondition, format!("`{path}` is a directory of its node, which rcon does not move")).hint(hint))
+}
+
 fn check_nodes(state: &State, name: &str, from: NodeId, to: NodeId) -> Result<(), Failure> {
     let (source, destination) = (node_name(state, name, from), node_name(state, name, to));
     if state.node(from).is_none() || is_down(state, from) {
@@ -207,7 +220,8 @@ fn check_nodes(state: &State, name: &str, from: NodeId, to: NodeId) -> Result<()
     Ok(())
 }
 
-/// Refuses to move what is missing, or onto files that no move has written. Returns the ids of the earlier attempts.
+/// Refuses to move what is missing, or onto files that no move has written. Returns the ids of the earlier attempts, and that of
+/// an original that a move has left there.
 fn check_destination(state: &State, copy: &v1::VolumeCopy, to: NodeId) -> Result<Vec<u64>, Failure> {
     let (name, host) = (&copy.name, node_name(state, &copy.name, to));
     if state.is_copy_missing(copy) {
@@ -225,14 +239,23 @@ fn check_destination(state: &State, copy: &v1::VolumeCopy, to: NodeId) -> Result
         let message = format!("node {host} has its own volume `{name}`, which other slots use");
         return Err(Failure::new(FailureKind::AlreadyExists, message).hint("choose another node"));
     }
-    let earlier = recorded.map(|there| there.incoming_move_ids.clone()).unwrap_or_default();
+    let mut earlier = recorded.map(|there| there.incoming_move_ids.clone()).unwrap_or_default();
+    // After a restore of the cluster, slots may have returned to the original.
+    let is_in_doubt =
+        state.nodes_without_inventory().any(|node| node == to) || copy.node().and_then(|from| replacement(state, name, from)).is_some();
+    earlier.extend(recorded.filter(|there| is_original(there) && !is_in_doubt).map(|there| there.created_ms));
     let may_get_files = recorded.is_some_and(|there| there.state() == VolumeCopyState::Obsolete && state.is_copy_closed(there));
     let is_in_the_way = |there: &v1::NodeVolume| state.may_have_data(there) || there.is_external() || there.settings != 0 || may_get_files;
     if state.reported_volume(name, to).is_some_and(|there| !earlier.contains(&there.created_ms) && is_in_the_way(there)) {
-        let hint = format!("if its files are not needed, remove it first: `rconctl volume rm --node {host} {name}`");
+        let hint = format!("if its files are not needed, remove it first: `rconctl volume rm --force --node {host} {name}`");
         return Err(Failure::new(FailureKind::AlreadyExists, format!("node `{host}` already has a volume `{name}`")).hint(hint));
     }
     Ok(earlier)
+}
+
+/// Whether a move has made this copy obsolete, and not an `adopt`, a `forget` or a promotion, after which it may have the only files.
+pub(super) fn is_original(copy: &v1::VolumeCopy) -> bool {
+    copy.state() == VolumeCopyState::Obsolete && copy.moved_generation.is_some() && copy.created_ms != 0
 }
 
 /// One claim of each slot that mounts the copies, and why it cannot run on the node beside those before it. Running slots come first.

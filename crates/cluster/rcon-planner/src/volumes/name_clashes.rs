@@ -1,97 +1,112 @@
-//! Warns of names that select a volume by accident: a renamed service or volume, or two stacks whose names give one volume name.
+//! Refuses names that select data by accident: a renamed service beside its predecessor, and two stacks whose names give one volume name.
+//!
+//! Only a source that is new to a service is examined, so a clash that exists blocks no update.
 
 use std::collections::BTreeSet;
 
-use rcon_proto::{services::STACK_LABEL, v1};
+use rcon_proto::{
+    binds::{is_path, tracked_path},
+    services::STACK_LABEL,
+    v1,
+};
 use rcon_state::State;
-use rcon_types::registry::ImageParts;
+use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
-/// Most warnings for one service.
-const WARNINGS: usize = 8;
+/// With the value `true` on a service: it is meant to write to the volumes of a service that it resembles.
+const SHARES_VOLUMES_LABEL: &str = "rcon.shares-volumes";
 
-/// The warnings for a command that stores `spec` in place of `before`.
+/// A mount of a volume or a directory whose name is the same for every service.
+struct Source<'a> {
+    name: String,
+    mount: &'a v1::Mount,
+    /// The stack whose name is the prefix of the volume's. None for an external volume.
+    stack: Option<&'a str>,
+}
+
+/// Checks a command that stores `spec` in the state `before`.
 ///
-/// `state` lacks the services that the command removes. `deployed` has those that it deploys, if it is known to deploy a whole stack.
-#[must_use]
-pub fn name_clashes(
-    state: &State,
-    before: Option<&v1::ServiceSpec>,
-    spec: &v1::ServiceSpec,
-    deployed: Option<&BTreeSet<String>>,
-) -> Vec<String> {
-    let mut warnings = BTreeSet::new();
-    for (mount, volume) in volumes(spec) {
-        let is_new = !before.into_iter().flat_map(volumes).any(|(_, old)| old.name == volume.name);
-        let replaced = before.into_iter().flat_map(volumes).find(|(old, _)| is_new && old.target == mount.target);
-        warnings.extend(replaced.and_then(|(_, old)| empty_replacement(state, spec, &old.name, volume)));
-        let others = state.services().filter_map(|(_, service)| service.spec.as_ref());
-        for other in others.filter(|other| other.name != spec.name && !deployed.is_some_and(|names| names.contains(&other.name))) {
+/// `after` lacks the services that the command removes. `deployed` has those that it deploys, if it is known to deploy a whole stack.
+///
+/// # Errors
+/// When the service would get data that is not meant for it.
+pub fn check_names(before: &State, after: &State, spec: &v1::ServiceSpec, deployed: Option<&BTreeSet<String>>) -> Result<(), Failure> {
+    let known: BTreeSet<String> = before.spec_named(&spec.name).into_iter().flat_map(sources).map(|old| old.name).collect();
+    let is_deployed = |name: &str| name == spec.name || deployed.is_some_and(|names| names.contains(name));
+    for own in sources(spec).filter(|own| !known.contains(&own.name)) {
+        // Only a directory has a copy. Any number of services may bind a socket or a file.
+        if is_path(&own.name) && before.volume_copies(&own.name.replace("{{.Task.Slot}}", "1")).next().is_none() {
+            continue;
+        }
+        let others = after.services().filter(|(_, service)| !service.is_retiring).filter_map(|(_, service)| service.spec.as_ref());
+        let others: Vec<(&v1::ServiceSpec, Source<'_>)> = others
+            .filter(|other| !is_deployed(&other.name))
+            .flat_map(|other| sources(other).filter(|theirs| theirs.name == own.name).map(move |theirs| (other, theirs)))
+            .collect();
+        if let Some(stack) = own.stack.filter(|stack| !is_shared_already(before, stack, &own.name, &is_deployed)) {
+            let running = others.iter().filter_map(|(_, theirs)| theirs.stack);
+            let mut stacks = running.chain(removed_stacks(before, &own.name, stack, deployed.is_some()));
+            stacks.find(|their| *their != stack).map_or(Ok(()), |their| Err(stack_clash(&own.name, stack, their)))?;
+        }
+        let is_predecessor = |(other, theirs): &&(&v1::ServiceSpec, Source<'_>)| {
             let is_left_out = deployed.is_some() && stack(spec).is_some() && stack(other) == stack(spec);
-            for (their_mount, theirs) in volumes(other).filter(|(_, theirs)| theirs.name == volume.name) {
-                let is_twin = is_new && mount.target == their_mount.target && program(spec) == program(other);
-                match (naming_stack(spec, volume), naming_stack(other, theirs)) {
-                    (Some(own), Some(their)) if own != their => _ = warnings.insert(stack_clash(&volume.name, own, their)),
-                    _ if mount.read_only || their_mount.read_only || !may_meet(spec, other) => {}
-                    _ if is_left_out || is_twin => _ = warnings.insert(second_writer(&volume.name, spec, other)),
-                    _ => {}
-                }
-            }
-        }
-        if let Some(own) = naming_stack(spec, volume).filter(|_| is_new) {
-            let is_own = |service: &str| service == spec.name || deployed.is_some_and(|names| names.contains(service));
-            let claims = state.volume_copies(&volume.name).flat_map(|(node, _)| state.claims_on(&volume.name, Some(node)));
-            let removed = claims.filter(|claim| !is_own(&claim.service) && state.service_by_name(&claim.service).is_none());
-            let stacks = removed.filter_map(|claim| common_stack(&volume.name, &claim.service)).filter(|their| *their != own);
-            warnings.extend(stacks.map(|their| stack_clash(&volume.name, own, their)));
-        }
+            let is_twin = own.mount.target == theirs.mount.target && program(spec) == program(other);
+            !own.mount.read_only && !theirs.mount.read_only && may_meet(spec, other) && (is_left_out || is_twin)
+        };
+        let shares = spec.labels.get(SHARES_VOLUMES_LABEL).is_some_and(|value| value == "true");
+        others.iter().find(is_predecessor).filter(|_| !shares).map_or(Ok(()), |(other, _)| Err(second_writer(&own.name, spec, other)))?;
     }
-    warnings.into_iter().take(WARNINGS).collect()
+    Ok(())
 }
 
-/// The warning for a mount that changes from a volume that exists to one that does not.
-fn empty_replacement(state: &State, spec: &v1::ServiceSpec, old: &str, new: &v1::VolumeMount) -> Option<String> {
-    let exists = |name: &str| state.volume_copies(name).next().is_some() || state.reported_volumes(name).next().is_some();
-    let may_have_data = new.is_external() || new.name.contains("{{") || exists(&new.name);
-    (exists(old) && !may_have_data).then(|| {
-        format!(
-            "service `{}` gets the new, empty volume `{}` in place of `{}`, which keeps any data; to use that again, change the name back",
-            spec.name,
-            new.name.escape_debug(),
-            old.escape_debug()
-        )
-    })
+/// Whether a service of the stack uses the volume, or has used it.
+fn is_shared_already(state: &State, own: &str, volume: &str, is_deployed: &impl Fn(&str) -> bool) -> bool {
+    let mut specs = state.services().filter_map(|(_, service)| service.spec.as_ref());
+    claimants(state, volume).any(is_deployed)
+        || specs.any(|spec| stack(spec) == Some(own) && sources(spec).any(|source| source.name == volume && source.stack.is_some()))
 }
 
-fn stack_clash(volume: &str, own: &str, their: &str) -> String {
+fn claimants<'a>(state: &'a State, volume: &'a str) -> impl Iterator<Item = &'a str> {
+    state.volume_copies(volume).flat_map(move |(node, _)| state.claims_on(volume, Some(node))).map(|claim| claim.service.as_str())
+}
+
+/// The stacks of the removed services that have used a volume.
+///
+/// A service whose name begins like that of the stack `own` may be one that the command has yet to create, unless that `is_whole`.
+fn removed_stacks<'a>(state: &'a State, volume: &'a str, own: &'a str, is_whole: bool) -> impl Iterator<Item = &'a str> {
+    let is_foreign = move |service: &&str| is_whole || !service.strip_prefix(own).is_some_and(|rest| rest.starts_with('_'));
+    let removed = claimants(state, volume).filter(move |service| state.service_by_name(service).is_none());
+    removed.filter(is_foreign).filter_map(move |service| common_stack(volume, service))
+}
+
+fn stack_clash(volume: &str, own: &str, their: &str) -> Failure {
     let (volume, own, their) = (volume.escape_debug(), own.escape_debug(), their.escape_debug());
-    format!(
-        "stacks `{own}` and `{their}` both name a volume `{volume}`, so they share its data; rename it in one of them, or set \
-         `external: true` if that is intended"
-    )
+    let message = format!("stacks `{own}` and `{their}` both name a volume `{volume}`, so they would share its data");
+    Failure::new(FailureKind::FailedPrecondition, message).hint("give the volume another `name:`, or set `external: true` to share it")
 }
 
-fn second_writer(volume: &str, spec: &v1::ServiceSpec, other: &v1::ServiceSpec) -> String {
+fn second_writer(volume: &str, spec: &v1::ServiceSpec, other: &v1::ServiceSpec) -> Failure {
     let (volume, name, other) = (volume.escape_debug(), &spec.name, &other.name);
     let prune = if stack(spec).is_some() { ", or deploy with --prune" } else { "" };
-    format!(
-        "services `{name}` and `{other}` both write to volume `{volume}`, which can corrupt a database; if `{name}` replaces `{other}`, \
-         run `rconctl service rm {other}`{prune}"
-    )
+    let message = format!("services `{name}` and `{other}` would both write to volume `{volume}`, which can corrupt a database");
+    Failure::new(FailureKind::FailedPrecondition, message).hint(format!(
+        "if `{name}` replaces `{other}`, run `rconctl service rm {other}`{prune}; if they share it, give `{name}` the service label \
+         `{SHARES_VOLUMES_LABEL}=true`"
+    ))
 }
 
-/// The mounts whose volume names are the same for every service.
-fn volumes(spec: &v1::ServiceSpec) -> impl Iterator<Item = (&v1::Mount, &v1::VolumeMount)> {
+fn sources(spec: &v1::ServiceSpec) -> impl Iterator<Item = Source<'_>> {
+    let volumes = spec.task.iter().flat_map(v1::TaskSpec::named_volumes).map(move |(mount, volume)| {
+        let stack = stack(spec).filter(|stack| volume.labels.contains_key(STACK_LABEL) && volume.name.starts_with(&format!("{stack}_")));
+        Source { name: volume.name.clone(), mount, stack }
+    });
+    let binds = spec.task.iter().flat_map(v1::TaskSpec::binds);
+    let paths = binds.filter_map(|(mount, bind)| Some(Source { name: tracked_path(&bind.source)?, mount, stack: None }));
     let is_own = |name: &str| name.contains("{{") && [".Service.", ".Task.ID", ".Task.Name"].iter().any(|field| name.contains(field));
-    spec.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(move |(_, volume)| !is_own(&volume.name))
+    volumes.chain(paths).filter(move |source| !is_own(&source.name))
 }
 
 fn stack(spec: &v1::ServiceSpec) -> Option<&str> {
     spec.labels.get(STACK_LABEL).map(String::as_str)
-}
-
-/// The stack whose name is the prefix of the volume's. An external volume has no label.
-fn naming_stack<'a>(spec: &'a v1::ServiceSpec, volume: &v1::VolumeMount) -> Option<&'a str> {
-    stack(spec).filter(|stack| volume.labels.contains_key(STACK_LABEL) && volume.name.starts_with(&format!("{stack}_")))
 }
 
 /// The stack of a removed service, of which only the name is left: the longest prefix that it shares with its volume.
@@ -99,10 +114,10 @@ fn common_stack<'a>(volume: &'a str, service: &str) -> Option<&'a str> {
     volume.rmatch_indices('_').find(|(at, _)| service.starts_with(&volume[..=*at])).map(|(at, _)| &volume[..at])
 }
 
-/// The repository of the image, the entrypoint and the command. An application and its worker differ in these.
-fn program(spec: &v1::ServiceSpec) -> Option<(&str, Option<&str>, &[String])> {
+/// The repository of the image, the entrypoint, and the command with the environment. An application and its worker differ in these.
+fn program(spec: &v1::ServiceSpec) -> Option<(&str, Option<&str>, [&[String]; 2])> {
     let container = spec.task.as_ref()?.container.as_ref()?;
-    Some((ImageParts::of(&container.image).repository, container.entrypoint.as_deref(), container.command.as_slice()))
+    Some((ImageParts::of(&container.image).repository, container.entrypoint.as_deref(), [&container.command[..], &container.env[..]]))
 }
 
 /// Whether both keep tasks running, and no constraints put them on different nodes.

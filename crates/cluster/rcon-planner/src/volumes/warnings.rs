@@ -1,4 +1,4 @@
-//! Says where the volumes of a service will not behave as its specification asks.
+//! Refuses volumes that would not be what a specification asks for, and says where they delay or change a rollout.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use rcon_proto::{
     volumes::settings_hash,
 };
 use rcon_state::State;
-use rcon_types::NodeId;
+use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::{has_recorded_volumes, listing::node_list, mounts, uses_recorded_volumes};
 use crate::scheduler::check_node;
@@ -18,30 +18,18 @@ const EXAMINED_SLOTS: u64 = 100;
 /// The warnings for a command that stores `spec` in place of `before`.
 #[must_use]
 pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Vec<String> {
-    let template = v1::Template { service_name: spec.name.clone(), service_labels: spec.labels.clone(), ..v1::Template::default() };
     let starts_first = [spec.update, spec.rollback].iter().flatten().any(|config| config.order() == UpdateOrder::StartFirst);
     let mut warnings = BTreeSet::from_iter(super::standby::warnings(state, before, spec));
     let all_mounts = spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts);
     warnings.extend(all_mounts.filter_map(|mount| rcon_proto::mounts::from_wire(mount.clone()).ok()?.propagation_warning()));
     for (mount, volume) in spec.task.iter().flat_map(v1::TaskSpec::named_volumes) {
-        let slots = 1..=spec.replicas.unwrap_or(1).clamp(1, EXAMINED_SLOTS);
-        let names: BTreeSet<String> =
-            slots.filter_map(|slot| mounts::expand(state, &template, &volume.name, slot, None)).map(|(name, _)| name).collect();
+        let names = names(state, spec, volume);
         let existing: Vec<(NodeId, &v1::NodeVolume)> = names.iter().flat_map(|name| state.reported_volumes(name)).collect();
         let is_local = if existing.is_empty() { !volume.is_shared() } else { existing.iter().any(|(_, there)| !there.is_external()) };
         if starts_first && is_local && !mount.read_only && !names.is_empty() {
             warnings.insert(format!(
                 "service `{}` writes to the local volume `{}`, so it is updated stop-first, not start-first; mount the volume read-only to \
                  start first",
-                spec.name,
-                volume.name.escape_debug()
-            ));
-        }
-        if is_local && replicas_write_to(spec, &volume.name) && !before.is_some_and(|before| replicas_write_to(before, &volume.name)) {
-            warnings.insert(format!(
-                "the replicas of service `{}` write to the local volume `{}`, which nodes do not share: each node has its own copy, for all \
-                 replicas on it. For common data, use one replica or a network volume; for a new volume per replica, put {{{{.Task.Slot}}}} \
-                 into its name",
                 spec.name,
                 volume.name.escape_debug()
             ));
@@ -53,9 +41,9 @@ pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::Serv
                 spec.name
             ));
         }
-        warnings.extend(unchanged_volume(state, before, volume, &existing));
+        warnings.extend(empty_replacement(state, before, spec, mount, volume));
     }
-    let template = v1::Template { task: spec.task.clone(), ..template };
+    let template = v1::Template { task: spec.task.clone(), ..template_of(spec) };
     let has_work =
         |(_, node): (NodeId, &v1::Node)| check_node(state, &template, node).is_ok() && has_recorded_volumes(state, &template, node);
     if spec.mode() == v1::ServiceMode::GlobalJob && uses_recorded_volumes(state, &template) && !state.nodes().any(has_work) {
@@ -67,44 +55,72 @@ pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::Serv
     warnings.into_iter().collect()
 }
 
-/// Whether several replicas, which may run on different nodes, write to a volume of this one name.
-fn replicas_write_to(spec: &v1::ServiceSpec, name: &str) -> bool {
-    let Some(task) = &spec.task else { return false };
-    let names_node =
-        |constraint: &String| constraint.split_once("==").is_some_and(|(key, _)| matches!(key.trim(), "node.id" | "node.hostname"));
-    spec.mode() == v1::ServiceMode::Replicated
-        && spec.replicas.is_some_and(|replicas| replicas > 1)
-        && !name.contains("{{")
-        && task.named_volumes().any(|(mount, volume)| volume.name == name && !mount.read_only)
-        && !task.placement.iter().flat_map(|placement| &placement.constraints).any(names_node)
+/// Refuses a new or changed mount whose volume exists with another driver or other options: those apply only to a new volume.
+///
+/// # Errors
+/// When there is such a mount.
+pub fn check_settings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let hash = |volume: &v1::VolumeMount| settings_hash(&volume.driver, &volume.options);
+    for (_, volume) in named_volumes(Some(spec)) {
+        let earlier: Vec<u64> = named_volumes(before).filter(|(_, old)| old.name == volume.name).map(|(_, old)| hash(old)).collect();
+        if earlier.contains(&hash(volume)) {
+            continue;
+        }
+        // A mount that only names a volume or its plugin agrees with any options, and placeholders differ from task to task.
+        let is_comparable = !volume.options.is_empty() && !volume.options.values().any(|value| value.contains("{{"));
+        let only_names = volume.options.is_empty() && (volume.is_external() || spec.required_volumes.contains(&volume.name));
+        let is_compared = is_comparable || !(earlier.is_empty() || only_names);
+        let differs =
+            |there: &v1::NodeVolume| if is_compared { there.settings != hash(volume) } else { volume.is_shared() && !there.is_external() };
+        for name in names(state, spec, volume) {
+            let nodes: Vec<NodeId> = state.reported_volumes(&name).filter(|(_, there)| differs(there)).map(|(node, _)| node).collect();
+            if !nodes.is_empty() {
+                let nodes = node_list(state, &name, &nodes);
+                let message = format!("volume `{name}` exists on {nodes} with another driver or other options, which cannot be changed");
+                let hint = format!(
+                    "use another volume name, or stop its services and delete it with `rconctl volume rm --force --node NODE {name}`"
+                );
+                return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
+            }
+        }
+    }
+    Ok(())
 }
 
-/// A mount's driver and options count only where the volume has to be created.
-fn unchanged_volume(
+/// The warning for a mount that changes from a volume that exists to one that does not.
+fn empty_replacement(
     state: &State,
     before: Option<&v1::ServiceSpec>,
-    volume: &v1::VolumeMount,
-    existing: &[(NodeId, &v1::NodeVolume)],
+    spec: &v1::ServiceSpec,
+    mount: &v1::Mount,
+    new: &v1::VolumeMount,
 ) -> Option<String> {
-    let hash = |volume: &v1::VolumeMount| settings_hash(&volume.driver, &volume.options);
-    let mut earlier = before.iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::named_volumes);
-    let is_changed = earlier.any(|(_, old)| old.name == volume.name && hash(old) != hash(volume));
-    // A mount that only names a volume or its plugin agrees with any options, and placeholders differ from task to task.
-    let is_comparable = !volume.options.is_empty() && !volume.options.values().any(|value| value.contains("{{"));
-    let differs = |there: &v1::NodeVolume| {
-        if is_comparable || is_changed { there.settings != hash(volume) } else { volume.is_shared() && !there.is_external() }
-    };
-    let different: Vec<&(NodeId, &v1::NodeVolume)> = existing.iter().filter(|(_, there)| differs(there)).collect();
-    let remedy = "to get the new ones, use another volume name";
-    let Some((_, first)) = different.first() else {
-        let source = volume.name.escape_debug();
-        return (is_changed && existing.is_empty())
-            .then(|| format!("the driver or options of volume `{source}` have changed, but an existing volume is unchanged; {remedy}"));
-    };
-    let (name, nodes) = (&first.name, different.iter().filter(|(_, there)| there.name == first.name).map(|(node, _)| node));
-    Some(format!(
-        "volume `{name}` exists on {} with another driver or other options, and is unchanged; {remedy}, or stop the service and remove it \
-         with `rconctl volume rm --node NODE {name}`",
-        node_list(state, name, nodes)
-    ))
+    let (_, old) = named_volumes(before).find(|(old, _)| old.target == mount.target)?;
+    let exists = |name: &str| state.volume_copies(name).next().is_some() || state.reported_volumes(name).next().is_some();
+    let is_new = named_volumes(before).all(|(_, old)| old.name != new.name);
+    let may_have_data = new.is_external() || new.name.contains("{{") || exists(&new.name);
+    (is_new && exists(&old.name) && !may_have_data).then(|| {
+        format!(
+            "service `{}` gets the new, empty volume `{}` in place of `{}`, which keeps any data; to use that again, change the name back",
+            spec.name,
+            new.name.escape_debug(),
+            old.name.escape_debug()
+        )
+    })
+}
+
+/// The names that a mount's volume has in the first slots, or if they depend on the node, in the first slot on each.
+fn names(state: &State, spec: &v1::ServiceSpec, volume: &v1::VolumeMount) -> BTreeSet<String> {
+    let (template, slots) = (template_of(spec), 1..=spec.replicas.unwrap_or(1).clamp(1, EXAMINED_SLOTS));
+    let nodes = state.nodes().filter(|_| volume.name.contains(".Node")).map(|(node, _)| (1, Some(node)));
+    let places = slots.map(|slot| (slot, None)).chain(nodes);
+    places.filter_map(|(slot, node)| mounts::expand(state, &template, &volume.name, slot, node)).map(|(name, _)| name).collect()
+}
+
+fn named_volumes(spec: Option<&v1::ServiceSpec>) -> impl Iterator<Item = (&v1::Mount, &v1::VolumeMount)> {
+    spec.into_iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::named_volumes)
+}
+
+fn template_of(spec: &v1::ServiceSpec) -> v1::Template {
+    v1::Template { service_name: spec.name.clone(), service_labels: spec.labels.clone(), ..v1::Template::default() }
 }

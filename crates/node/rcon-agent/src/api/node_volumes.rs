@@ -86,7 +86,7 @@ impl NodeVolumesHandler for NodeVolumesService {
         self.admit(&request).await?.remove(request).await
     }
 
-    async fn fingerprint(&self, request: Request<v1::FingerprintVolumeRequest>) -> Result<Response<v1::VolumeFingerprint>, Status> {
-        reply(self.admit(&request).await?.0.fingerprint(request.get_ref()).await)
+    async fn release(&self, request: Request<v1::VolumeReference>) -> Result<Response<v1::ReleaseVolumeResponse>, Status> {
+        reply(self.admit(&request).await?.0.release(&request.get_ref().volume).await.map(|()| v1::ReleaseVolumeResponse {}))
     }
 }

@@ -29,7 +29,7 @@ impl VolumesHandler for VolumesService {
     }
 
     async fn remove(&self, request: Request<v1::RemoveVolumeRequest>) -> Reply<v1::RemoveVolumeResponse> {
-        reply(self.0.remove_with_warning(request.into_inner()).await)
+        reply(self.0.remove_unless_needed(request.into_inner()).await)
     }
 
     type StreamPruneStream = Replies<v1::PruneVolumesResponse>;

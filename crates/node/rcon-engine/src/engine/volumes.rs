@@ -15,9 +15,8 @@ use crate::{
     replica::Replicas,
     store::Change,
     volume::{
-        Driver, Filters, LOCAL, Volume, VolumeInfo, VolumePaths, VolumeRecord, VolumeRequest, VolumeTable,
-        fingerprint::{self, Access},
-        remove_files, size_of, spare_covered_files,
+        Driver, Filters, LOCAL, Volume, VolumeInfo, VolumePaths, VolumeRecord, VolumeRequest, VolumeTable, remove_files, size_of,
+        spare_covered_files,
     },
 };
 
@@ -34,26 +33,8 @@ pub(super) struct Volumes {
 pub(super) struct Doomed {
     volume: Arc<Volume>,
     dir: PathBuf,
-    /// Why its files must not be deleted.
-    busy: Option<String>,
-}
-
-/// The files of a removed volume that were not deleted, because they may have writes of the host that no copy has.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeptFiles {
-    /// Where they are now.
-    pub directory: PathBuf,
-    /// Which process, and how.
-    pub reason: String,
-}
-
-/// What a volume must still have to be removed. The default is no condition.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct RemovalCondition {
-    /// Its [`VolumeInfo::generation`], which containers change.
-    pub generation: Option<u64>,
-    /// Its [`Engine::volume_fingerprint`], which processes of the host change too.
-    pub fingerprint: Option<u64>,
+    /// Its files must not be deleted, because they may have writes of the host that no copy has.
+    is_spared: bool,
 }
 
 /// What a pruning of volumes removed.
@@ -110,14 +91,6 @@ impl Engine {
     /// # Errors
     /// When there is none, a container has it among its mounts, running or not, or its generation is not the one given.
     pub async fn remove_volume(&self, name: &str, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
-        self.remove_volume_if(name, force, RemovalCondition { generation, fingerprint: None }).await.map(drop)
-    }
-
-    /// Removes a volume if `condition` holds.
-    ///
-    /// # Errors
-    /// As [`Engine::remove_volume`], and when the condition does not hold.
-    pub async fn remove_volume_if(&self, name: &str, force: bool, condition: RemovalCondition) -> Result<Option<KeptFiles>, EngineError> {
         if self.inner.volume(name).is_err() {
             // A volume that is being created or removed has a directory without a record too.
             let _changing = self.inner.volumes.changing.lock().await;
@@ -126,10 +99,10 @@ impl Engine {
             }
         }
         let (inner, name) = (self.inner.clone(), self.inner.volume(name)?.record.name.clone());
-        self.inner.unhurried(async move { inner.remove_volume(&name, force, condition).await }).await
+        self.inner.unhurried(async move { inner.remove_volume(&name, force, generation).await }).await
     }
 
-    /// A warning for as long as any [`KeptFiles`] exist, since a prune or a hand-over keeps them without a reply that says so.
+    /// A warning for as long as any files of removed volumes are kept.
     pub async fn kept_files_warning(&self) -> Option<Failure> {
         let volumes = self.inner.volumes.clone();
         let kept = match blocking(move || volumes.paths.kept()).await {
@@ -142,20 +115,6 @@ impl Engine {
         let message = format!("files of moved or removed volumes may have writes that no copy has: {listed}");
         let hint = "stop any process that still writes there, save what you need, and delete the directories";
         Some(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
-    }
-
-    /// A number that changes with any file of a volume. It is valid for as long as this engine is open.
-    ///
-    /// # Errors
-    /// When there is no such volume, a file is open for writing, or the number is not the expected one.
-    pub async fn volume_fingerprint(&self, name: &str, expected: Option<u64>) -> Result<u64, EngineError> {
-        // A removal during the walk must not pass for a change of files that are still there.
-        let held = self.inner.hold_for_backup(name)?;
-        blocking(move || match expected {
-            Some(expected) => fingerprint::check(held.name(), &held.data(), expected, Access::Shared).map(|()| expected),
-            None => fingerprint::take(held.name(), &held.data(), Access::Shared),
-        })
-        .await
     }
 
     /// Removes the anonymous volumes that no container has, and with `all` those with a name, too; filters: `label`. Those of plugins
@@ -194,8 +153,8 @@ impl Engine {
             let data = self.inner.volumes.paths.data(&record.name);
             let bytes = blocking(move || Ok(size_of(&data))).await?;
             let (inner, name) = (self.inner.clone(), record.name.clone());
-            match self.inner.unhurried(async move { inner.remove_volume(&name, false, RemovalCondition::default()).await }).await {
-                Ok(_) => {
+            match self.inner.unhurried(async move { inner.remove_volume(&name, false, None).await }).await {
+                Ok(()) => {
                     pruned.reclaimed_bytes += bytes;
                     pruned.removed.push(record.name.clone());
                 }
@@ -310,23 +269,18 @@ impl Inner {
     }
 
     /// Removes a volume's record and its directory, but no files in a replica.
-    pub(super) async fn remove_directory_volume(
-        &self,
-        name: &VolumeName,
-        force: bool,
-        condition: RemovalCondition,
-    ) -> Result<Option<KeptFiles>, EngineError> {
+    pub(super) async fn remove_directory_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
         let reachable = match self.volumes.table.get(name).filter(|volume| volume.holders().is_empty()) {
             Some(volume) => Driver::wait_for(&volume.record.driver).await,
             None => Ok(()),
         };
         let changing = self.volumes.changing.lock().await;
-        let is_used_since = |volume: &Volume| condition.generation.is_some_and(|generation| generation != volume.generation());
-        // This spares the walk, and leaves a disk mounted.
+        let is_used_since = |volume: &Volume| generation.is_some_and(|generation| generation != volume.generation());
+        // This leaves a disk mounted.
         if self.volumes.table.get(name).is_some_and(|volume| volume.holders().is_empty() && is_used_since(&volume)) {
             return Err(EngineError::VolumeUsedSince(name.to_string()));
         }
-        let doomed = match self.doom_volume(name, None, condition.fingerprint).await? {
+        let doomed = match self.doom_volume(name, None).await? {
             Ok(doomed) => doomed,
             Err(users) => return Err(EngineError::VolumeInUse { volume: name.to_string(), users }),
         };
@@ -350,51 +304,33 @@ impl Inner {
             return Err(error);
         }
         drop(changing);
-        Ok(self.bury_unless_busy(doomed).await)
+        self.bury_unless_spared(doomed).await;
+        Ok(())
     }
 
-    async fn bury_unless_busy(&self, doomed: Doomed) -> Option<KeptFiles> {
-        let Some(reason) = doomed.busy.clone() else {
+    async fn bury_unless_spared(&self, doomed: Doomed) {
+        let (volumes, name, files) = (self.volumes.clone(), doomed.volume.record.name.clone(), doomed.dir.join("_data"));
+        if doomed.is_spared
+            && let Err(error) = self.with_reserve(move || volumes.paths.keep(name.as_str(), &files)).await
+        {
+            tracing::warn!(error = %error.failure(), "the next start moves the files of a removed volume aside");
+            self.tell_of_volume(&doomed.volume.record, VolumeEventKind::Removed);
+        } else {
             self.bury_volumes(vec![doomed]).await;
-            return None;
-        };
-        let (volumes, name, mut directory) = (self.volumes.clone(), doomed.volume.record.name.clone(), doomed.dir.join("_data"));
-        let files = directory.clone();
-        match self.with_reserve(move || volumes.paths.keep(name.as_str(), &files)).await {
-            Ok(kept) => {
-                directory = kept;
-                self.bury_volumes(vec![doomed]).await;
-            }
-            Err(error) => {
-                tracing::warn!(error = %error.failure(), "the next start moves the files of a removed volume aside");
-                self.tell_of_volume(&doomed.volume.record, VolumeEventKind::Removed);
-            }
         }
-        Some(KeptFiles { directory, reason })
     }
 
     /// Takes a volume's name away, unless others than `but` have it: then says who.
-    async fn doom_volume(
-        &self,
-        name: &VolumeName,
-        but: Option<ContainerId>,
-        fingerprint: Option<u64>,
-    ) -> Result<Result<Doomed, Vec<String>>, EngineError> {
+    async fn doom_volume(&self, name: &VolumeName, but: Option<ContainerId>) -> Result<Result<Doomed, Vec<String>>, EngineError> {
         let volume = match self.volumes.table.take(name, but) {
             Ok(Some(volume)) => volume,
             Ok(None) => return Err(EngineError::UnknownVolume(name.to_string())),
             Err(holders) => return Ok(Err(self.names_of(holders))),
         };
         let (volumes, taken) = (self.volumes.clone(), name.clone());
-        let doom = move || {
-            let (dir, busy) = match fingerprint {
-                Some(expected) => volumes.paths.doom_unchanged(&taken, expected)?,
-                None => (volumes.paths.doom(&taken)?, None),
-            };
-            Ok((busy.or_else(|| spare_covered_files(&dir)), dir))
-        };
+        let doom = move || volumes.paths.doom(&taken).map(|dir| (spare_covered_files(&dir), dir));
         let doomed = match self.with_reserve(doom).await {
-            Ok((busy, dir)) => Doomed { volume, dir, busy },
+            Ok((is_spared, dir)) => Doomed { volume, dir, is_spared },
             Err(error) => {
                 self.volumes.table.insert(volume);
                 return Err(error);
@@ -417,7 +353,7 @@ impl Inner {
             if !self.volumes.table.get(&name).is_some_and(|volume| volume.record.anonymous) {
                 continue;
             }
-            match self.doom_volume(&name, Some(container), None).await {
+            match self.doom_volume(&name, Some(container)).await {
                 Ok(Ok(doomed)) => all.push(doomed),
                 Ok(Err(_)) => {}
                 Err(error) => tracing::warn!(volume = %name, error = %error.failure(), "could not remove an anonymous volume"),

@@ -1,17 +1,51 @@
-//! Whether any process has a file open for writing. The kernel grants a read lease only if none has (fcntl(2), "Leases").
+//! Finds files that are open for writing, before a standby's conversion or hand-over replaces them. Later writes to those would be lost
+//! without an error. The kernel grants a read lease only on other files (fcntl(2), "Leases").
 
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::{
+    os::fd::{AsFd, AsRawFd, BorrowedFd},
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use nix::{errno::Errno, libc};
-use rustix::fs::fstatfs;
+use rcon_types::VolumeName;
+use rustix::fs::{FileType, Mode, OFlags, fstatfs, openat};
 
+use super::stamp::walk;
+use crate::error::EngineError;
+
+/// How long a writer is waited for. The kernel may close the files of a stopped container late, as with `io_uring`.
+const PATIENCE: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_millis(20);
 /// From asm-generic/fcntl.h.
 const F_SETSIG: libc::c_int = 10;
 /// NFS, CIFS and SMB2 (linux/magic.h) refuse a lease in the same way if their server has not delegated the file.
 const FILE_SERVERS: [u32; 3] = [0x6969, 0xFF53_4D42, 0xFE53_4D42];
 
+/// Fails if a file in `data` is open for writing. Blocks.
+#[expect(clippy::disallowed_methods, reason = "no event says that a process has closed a file")]
+pub(crate) fn refuse_writers(name: &VolumeName, data: &Path) -> Result<(), EngineError> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let mut busy_since = None;
+    loop {
+        let mut found = None;
+        walk(data, &mut |entry| {
+            let is_file = FileType::from_raw_mode(entry.stat.st_mode) == FileType::RegularFile;
+            if found.is_none() && is_file && has_writer(openat(entry.parent, entry.name, flags, Mode::empty())?.as_fd()) {
+                found = Some(entry.path.to_string_lossy().escape_debug().to_string());
+            }
+            Ok(())
+        })?;
+        let Some(file) = found else { return Ok(()) };
+        if busy_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
+            return Err(EngineError::VolumeOpenForWriting { volume: name.to_string(), file });
+        }
+        std::thread::sleep(RETRY);
+    }
+}
+
 /// `file` is a regular file, opened read-only. Writable shared mappings count too. False if its file system cannot tell.
-pub(super) fn has_writer(file: BorrowedFd<'_>) -> bool {
+fn has_writer(file: BorrowedFd<'_>) -> bool {
     // A writer that arrives during the lease causes a signal. The default, SIGIO, would end this process; SIGURG is ignored.
     match control(file, F_SETSIG, libc::SIGURG).and_then(|()| control(file, libc::F_SETLEASE, libc::F_RDLCK)) {
         Ok(()) => {
@@ -32,7 +66,7 @@ fn control(file: BorrowedFd<'_>, command: libc::c_int, argument: libc::c_int) ->
 
 #[cfg(test)]
 mod tests {
-    use std::{fs::File, os::fd::AsFd};
+    use std::fs::File;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use rcon_engine::VolumeContent;
 use rcon_membership::service_volumes::{Elsewhere, failed_lookup_warning};
-use rcon_proto::v1;
+use rcon_proto::{v1, volumes::local_name};
 use rcon_types::{Failure, FailureKind};
 
 use super::{Volumes, claims::missing};
@@ -21,12 +21,10 @@ impl Volumes {
 
     /// Refuses to export or clone a volume in which the data that the user means is not. Returns warnings.
     pub async fn check_source(&self, name: &str) -> Result<Vec<String>, Failure> {
-        let summary = self.engine.volume_summary(name).await?;
+        let summary = self.engine.volume_summary(&local_name(name)).await?;
         let refusal: Failure = match &summary {
             Some(summary) if matches!(summary.content, VolumeContent::Data | VolumeContent::External) => {
-                // On a worker, the user has chosen the node by logging in to it.
-                let is_chosen = self.is_addressed() || !self.services.is_manager();
-                return Ok(Vec::from_iter(self.services.source_warning(name, &self.hostname, is_chosen).await));
+                return Ok(Vec::from_iter(self.services.check_source(name, &self.hostname, self.is_addressed()).await?));
             }
             Some(_) => Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` has no data on node {}", self.hostname)),
             None => rcon_engine::EngineError::UnknownVolume(name.to_owned()).into(),
@@ -50,7 +48,7 @@ impl Volumes {
         }
     }
 
-    pub(super) async fn location_warnings(&self, name: &str) -> Vec<String> {
+    async fn location_warnings(&self, name: &str) -> Vec<String> {
         if self.is_addressed() { Vec::new() } else { Vec::from_iter(self.services.warning(name).await) }
     }
 

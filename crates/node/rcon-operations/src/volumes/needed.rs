@@ -1,10 +1,11 @@
-//! The volumes that services need: no prune removes them, and a removal or a departure from the cluster says whose data they hold.
+//! The volumes that services need: they are not dangling, and only a forced removal takes them. A departure from the cluster names them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_engine::{VolumeContent, VolumeRecord};
-use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, VolumeName};
+use rcon_engine::{VolumeContent, VolumeInfo, VolumeRecord, volume_labels};
+use rcon_peers::volumes::cluster_name;
+use rcon_proto::{v1, volumes::local_name};
+use rcon_types::{Failure, FailureKind, VolumeName, filter};
 use tracing::{debug, info};
 
 use super::Volumes;
@@ -14,6 +15,25 @@ use crate::limits::VOLUME_WARNINGS;
 type Answer = Result<Option<BTreeMap<String, v1::NeededVolume>>, Failure>;
 
 impl Volumes {
+    /// The volumes that pass the filters of a list. One that a service may use again is not dangling.
+    pub(super) async fn filtered(&self, filters: &[String]) -> Result<Vec<VolumeInfo>, Failure> {
+        // This also checks the filters.
+        let passed = self.engine.volumes(filters)?;
+        let dangling =
+            |text: &String| filter::split(text).filter(|(key, _)| key == "dangling").map(|(_, value)| matches!(value, "true" | "1"));
+        let Some(wants_dangling) = filters.iter().rev().find_map(dangling) else { return Ok(passed) };
+        let volumes = self.engine.volumes(&Vec::from_iter(filters.iter().filter(|text| dangling(text).is_none()).cloned()))?;
+        let names: Vec<String> = volumes.iter().filter(|volume| volume.users.is_empty()).map(|volume| name_of(&volume.record)).collect();
+        let (answer, mut listed) = (self.services.needed(&names).await, Vec::new());
+        for volume in volumes {
+            let record = &volume.record;
+            let is_dangling =
+                volume.users.is_empty() && need(record, &answer, &self.last_services(record.name.as_str(), &answer).await).is_none();
+            listed.extend((is_dangling == wants_dangling).then_some(volume));
+        }
+        Ok(listed)
+    }
+
     /// Removes unused volumes, except those of plugins and those that a service may use again.
     pub async fn prune(&self, asked: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Failure> {
         Box::pin(self.prune_unneeded(asked, true)).await
@@ -27,7 +47,7 @@ impl Volumes {
     async fn prune_unneeded(&self, asked: v1::PruneVolumesRequest, with_options: bool) -> Result<v1::PruneVolumesResponse, Failure> {
         let mut candidates = self.engine.unused_volumes(&asked.filters)?;
         candidates.retain(|record| (asked.all || record.anonymous) && (with_options || record.options.is_empty() || is_plugins(record)));
-        let names: Vec<String> = candidates.iter().map(|record| record.name.to_string()).collect();
+        let names: Vec<String> = candidates.iter().map(name_of).collect();
         if asked.all {
             // The answer depends on which volumes have files.
             self.inventory.publish().await;
@@ -36,7 +56,7 @@ impl Volumes {
         let (mut unneeded, mut warnings) = (BTreeMap::new(), Vec::new());
         for record in candidates {
             match reason_to_keep(&record, &answer, &self.last_services(record.name.as_str(), &answer).await) {
-                Some(reason) => warnings.push(format!("kept volume `{}`: {reason}", record.name)),
+                Some(reason) => warnings.push(format!("kept volume `{}`: {reason}", name_of(&record))),
                 None => unneeded.extend([(record.name, record.created_ms)]),
             }
         }
@@ -50,9 +70,9 @@ impl Volumes {
         Ok(self.published(v1::PruneVolumesResponse { removed, reclaimed_bytes: pruned.reclaimed_bytes, warnings }).await)
     }
 
-    /// [`Volumes::remove`] for a user: says whose data the volume holds, and keeps it then if the request has `unless_needed`.
-    pub async fn remove_with_warning(&self, asked: v1::RemoveVolumeRequest) -> Result<v1::RemoveVolumeResponse, Failure> {
-        let name = asked.volume.clone();
+    /// [`Volumes::remove`] for a user: a volume that a service would use again goes only with `force`, and with a warning.
+    pub async fn remove_unless_needed(&self, asked: v1::RemoveVolumeRequest) -> Result<v1::RemoveVolumeResponse, Failure> {
+        let name = local_name(&asked.volume);
         if asked.generation.is_none() && self.engine.volume(&name).is_err() && self.standbys().iter().any(|own| own.as_str() == name) {
             let message = format!("node {} has only a standby of volume `{name}`", self.hostname);
             let hint = match self.services.needed(std::slice::from_ref(&name)).await {
@@ -61,24 +81,21 @@ impl Volumes {
             };
             return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
         }
-        let is_unused = self.engine.volume(&name).is_ok_and(|volume| volume.users.iter().all(|user| self.finished_task(user).is_some()));
-        let mut warning = String::new();
+        let unused = self.engine.volume(&name).ok().filter(|volume| volume.users.iter().all(|user| self.finished_task(user).is_some()));
+        let mut warning = None;
         // Only a move gives a generation, and it has copied the data.
-        if is_unused && asked.generation.is_none() {
+        if let Some(name) = unused.filter(|_| asked.generation.is_none()).map(|volume| name_of(&volume.record)) {
             let answer = self.services.needed(std::slice::from_ref(&name)).await;
-            if let Some(owners) = owners(&name, &answer, &self.last_services(&name, &answer).await) {
-                warning = format!("volume `{name}` {owners}");
-            }
+            warning = owners(&name, &answer, &self.last_services(&name, &answer).await).map(|owners| format!("volume `{name}` {owners}"));
         }
-        let kept = asked.unless_needed && !warning.is_empty();
-        if !kept {
-            let of_files = self.remove_or_keep_files(asked).await?;
-            if !warning.is_empty() {
-                info!("removed on request: {warning}");
-            }
-            warning = Some(warning).filter(|text| !text.is_empty()).into_iter().chain(of_files).collect::<Vec<_>>().join("; ");
+        if let Some(message) = warning.as_deref().filter(|_| !asked.force) {
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("to remove it all the same, add --force"));
         }
-        Ok(v1::RemoveVolumeResponse { warning, kept })
+        self.remove(asked).await?;
+        if let Some(warning) = &warning {
+            info!("removed on request: {warning}");
+        }
+        Ok(v1::RemoveVolumeResponse { warning: warning.unwrap_or_default() })
     }
 
     /// Names the data that services lose when this host leaves its cluster.
@@ -86,7 +103,8 @@ impl Volumes {
         let inventory = self.engine.volume_inventory().await;
         let mut volumes = inventory.inspect_err(|error| debug!(%error, "could not list the volumes")).unwrap_or_default();
         volumes.retain(|volume| !matches!(volume.content, VolumeContent::External | VolumeContent::Lost | VolumeContent::Filling));
-        let names: Vec<String> = volumes.iter().map(|volume| volume.name.to_string()).collect();
+        let names: Vec<String> =
+            volumes.iter().map(|volume| volume.record.as_ref().map_or_else(|| volume.name.to_string(), name_of)).collect();
         let mut answer = self.services.needed(&names).await;
         if let Ok(Some(needed)) = &mut answer {
             needed.retain(|_, volume| volume.is_only_copy);
@@ -115,9 +133,14 @@ impl Volumes {
         if matches!(answer, Ok(Some(_))) {
             return Vec::new();
         }
-        let uses = self.engine.volume_uses(name).await.unwrap_or_default();
-        Vec::from_iter(BTreeSet::from_iter(uses.into_iter().map(|used| used.service)))
+        let uses = self.engine.volume_uses(&local_name(name)).await.unwrap_or_default();
+        let kept_for = self.engine.volume(name).ok().and_then(|mut volume| volume.record.labels.remove(volume_labels::SERVICE));
+        Vec::from_iter(BTreeSet::from_iter(uses.into_iter().map(|used| used.service).chain(kept_for)))
     }
+}
+
+fn name_of(record: &VolumeRecord) -> String {
+    cluster_name(record.name.as_str(), &record.options).to_owned()
 }
 
 fn is_plugins(record: &VolumeRecord) -> bool {
@@ -128,7 +151,12 @@ fn reason_to_keep(record: &VolumeRecord, answer: &Answer, last_services: &[Strin
     if is_plugins(record) {
         return Some(format!("it belongs to the plugin `{}`, and other hosts may use it", record.driver));
     }
-    match (owners(record.name.as_str(), answer, last_services), answer) {
+    need(record, answer, last_services)
+}
+
+/// Why a service needs a volume, or may.
+fn need(record: &VolumeRecord, answer: &Answer, last_services: &[String]) -> Option<String> {
+    match (owners(&name_of(record), answer, last_services), answer) {
         (Some(owners), _) => Some(format!("it {owners}")),
         (None, Err(failure)) if !record.anonymous => Some(format!("a service may need it ({})", failure.message)),
         (None, _) => None,

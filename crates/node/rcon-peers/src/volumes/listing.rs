@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::{Bytes, v1};
+use rcon_proto::{Bytes, binds::is_path, v1};
+
+use super::cluster_name;
 
 /// Gives the listed volumes their slots and conditions, and adds the recorded ones that are lost or that no node could list.
 pub(super) fn add_records(listed: &mut Vec<v1::VolumeView>, recorded: Vec<v1::VolumeView>, filters: &[String]) {
@@ -10,11 +12,14 @@ pub(super) fn add_records(listed: &mut Vec<v1::VolumeView>, recorded: Vec<v1::Vo
     let (standbys, recorded): (Vec<_>, Vec<_>) = recorded.into_iter().partition(|record| record.is_standby);
     let mut recorded: BTreeMap<(String, Bytes), v1::VolumeView> = recorded.into_iter().map(|volume| (key(&volume), volume)).collect();
     for volume in listed.iter_mut() {
+        volume.name = cluster_name(&volume.name, &volume.options).to_owned();
         if let Some(record) = recorded.remove(&key(volume)) {
             (volume.slots, volume.condition, volume.replication) = (record.slots, record.condition, record.replication);
         }
     }
-    listed.extend(recorded.into_values().chain(standbys).filter(|record| !record.condition.is_empty() && passes(record, filters)));
+    // A node applies the filters to its own name for a bound directory.
+    let is_unlisted = |record: &v1::VolumeView| !record.condition.is_empty() || is_path(&record.name);
+    listed.extend(recorded.into_values().chain(standbys).filter(|record| is_unlisted(record) && passes(record, filters)));
 }
 
 /// A record has only a name and a driver, so it passes no other filter. Values of one key are alternatives.

@@ -1,11 +1,9 @@
-//! Moves the volumes of slots: has their tasks stopped, copies the files, commits, and removes the originals.
+//! Moves the volumes of slots: has their tasks stopped, copies the files, and commits. The originals stay, as obsolete copies.
 //!
 //! Until the commit the source is untouched. A failure or a caller that goes away cancels the move, and the slots run there again. If
 //! this process ends instead, they stay stopped until the command is run again (`rcon-planner/src/volumes/moves.rs`).
 
-mod originals;
-
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use rcon_membership::members::Member;
 use rcon_proto::{
@@ -17,7 +15,6 @@ use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use self::originals::Originals;
 use super::{ClusterVolumes, POLL, RELEASE, changed, check_destination, removal};
 
 /// How long managers may be unavailable during a move. An election takes a few seconds.
@@ -40,13 +37,12 @@ pub(super) async fn run(
     if let Some(attempt) = &mut guard.0 {
         attempt.kept = kept;
     }
-    let (plan, fingerprints) = match guard.0.clone() {
-        Some(attempt) => attempt.copy_and_commit(asked, guard).await.map(|done| (done.plan, Some(done.fingerprints)))?,
-        None if plan.phase() == VolumeMovePhase::Committed => (plan, None),
+    let plan = match guard.0.clone() {
+        Some(attempt) => attempt.copy_and_commit(asked, guard).await?.plan,
+        None if plan.phase() == VolumeMovePhase::Committed => plan,
         None => return Err(superseded()),
     };
-    let (to, mut warnings) = (member(members, &plan.to_node_id)?, plan.warnings.clone());
-    warnings.extend(Originals { cluster, asked, plan: &plan, members }.remove(fingerprints.as_ref()).await?);
+    let (to, warnings) = (member(members, &plan.to_node_id)?, plan.warnings);
     let moved =
         cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
     Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
@@ -77,8 +73,6 @@ struct Move {
     to: Member,
     /// The volumes that the destination had before. A disk may be mounted at one, so they are emptied instead of removed.
     kept: Vec<String>,
-    /// The fingerprints of the originals that have been copied, by name.
-    fingerprints: BTreeMap<String, u64>,
 }
 
 /// Cancels an attempt when it is dropped with one.
@@ -95,10 +89,10 @@ impl Drop for CancelOnDrop {
 impl Move {
     fn new(cluster: &ClusterVolumes, plan: v1::VolumeMove, members: &[Member]) -> Result<Self, Failure> {
         let (from, to) = (member(members, &plan.from_node_id)?.clone(), member(members, &plan.to_node_id)?.clone());
-        Ok(Self { cluster: cluster.clone(), plan, from, to, kept: Vec::new(), fingerprints: BTreeMap::new() })
+        Ok(Self { cluster: cluster.clone(), plan, from, to, kept: Vec::new() })
     }
 
-    /// Returns the attempt, whose plan and fingerprints then say what was copied.
+    /// Returns the attempt, whose plan then says what was copied.
     async fn copy_and_commit(mut self, asked: &v1::MoveVolumeRequest, mut guard: CancelOnDrop) -> Result<Self, Failure> {
         info!(volume = asked.volume, from = %self.from.id, to = %self.to.id, "moving a volume with its slots");
         if let Err(failure) = self.copy_all(asked).await {
@@ -112,8 +106,13 @@ impl Move {
         // From here on the copies may be the only right ones, so nothing removes them. The commit goes on without its caller.
         guard.0 = None;
         let asked = asked.clone();
-        let committed =
-            rcon_spawn::task(async move { self.commit(&asked).await.map(|()| self).map_err(|failure| interrupted(&asked, failure)) });
+        let committed = rcon_spawn::task(async move {
+            self.commit(&asked).await.map_err(|failure| interrupted(&asked, failure))?;
+            if let Err(failure) = self.release_originals().await {
+                warn!(%failure, "the containers of finished tasks keep a prune from removing the originals of a move");
+            }
+            Ok(self)
+        });
         committed.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?
     }
 
@@ -133,8 +132,7 @@ impl Move {
                 return Err(self.in_use(&original.name, &original.users));
             }
             self.remove_attempts(&planned.name, &planned.abandoned_move_ids).await?;
-            let (copy, fingerprint) = self.cluster.copy(&original, &self.from, &self.to, self.plan.id).await?;
-            self.fingerprints.insert(original.name, fingerprint);
+            let copy = self.cluster.copy(&original, &self.from, &self.to, self.plan.id).await?;
             // It has filled the volume of an earlier attempt, which that may still remove.
             if planned.abandoned_move_ids.contains(&copy.created_ms) {
                 return Err(changed(&copy.name));
@@ -143,11 +141,6 @@ impl Move {
             (planned.generation, planned.created_ms) = (Some(original.generation), copy.created_ms);
             self.plan.warnings.extend_from_slice(&copy.warnings);
             copies.push(copy);
-        }
-        // First for the better message, and again because reading the originals can take minutes.
-        self.refuse_used_originals().await?;
-        for (name, fingerprint) in &self.fingerprints {
-            self.cluster.check_original(&self.from, name, *fingerprint).await?;
         }
         self.refuse_used_originals().await?;
         for copy in &copies {
@@ -173,6 +166,10 @@ impl Move {
             let now = patiently(|| self.cluster.control.begin_volume_move(asked, true)).await?;
             if now.phase() != VolumeMovePhase::Copy || now.previous_id != self.plan.id {
                 return Err(superseded());
+            }
+            // A task may have changed an anonymous volume as it stopped, which its slot then claims too.
+            if now.volumes.len() != self.plan.volumes.len() {
+                return Err(changed(&asked.volume));
             }
             self.plan.containers = now.containers;
             let users = self.users().await?;
@@ -242,13 +239,18 @@ impl Move {
     async fn commit(&self, asked: &v1::MoveVolumeRequest) -> Result<(), Failure> {
         let Err(failure) = patiently(|| self.cluster.control.end_volume_move(&self.plan, true)).await else { return Ok(()) };
         match self.cluster.control.begin_volume_move(asked, true).await {
-            Ok(now) if now.phase() == VolumeMovePhase::Committed && now.volumes.iter().all(|volume| self.has_copied(volume)) => Ok(()),
+            Ok(now) if now.phase() == VolumeMovePhase::Committed => Ok(()),
             _ => Err(failure),
         }
     }
 
-    fn has_copied(&self, moved: &v1::MovedVolume) -> bool {
-        self.plan.volumes.iter().any(|copied| copied.name == moved.name && copied.generation == moved.generation)
+    /// Removes the containers of the slots' finished tasks from the source.
+    async fn release_originals(&self) -> Result<(), Failure> {
+        let mut source = self.cluster.client(&self.from)?;
+        for planned in &self.plan.volumes {
+            source.release(v1::VolumeReference { volume: planned.name.clone() }).await.map_err(status_to_failure)?;
+        }
+        Ok(())
     }
 
     /// Lets the slots run on the source again, and removes this attempt's copies.

@@ -1,6 +1,6 @@
 //! Moves a volume that no container has, and of which the cluster has no record: it is whole on the one node before it goes from the other.
 //!
-//! Nothing records such a move. A second attempt recognises the copy of an interrupted one by its content.
+//! Nothing records such a move, so no record could mark its original as obsolete. An interrupted one may leave the volume on both nodes.
 
 use std::time::UNIX_EPOCH;
 
@@ -9,16 +9,7 @@ use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 
-use super::{ClusterVolumes, comparison::Comparison, has_its_files, named, removal};
-
-/// The volume on the destination of a move.
-struct Copied {
-    volume: v1::VolumeView,
-    /// Of the original.
-    fingerprint: u64,
-    /// The request that undoes it, unless an earlier attempt has made it.
-    undo: Option<v1::RemoveVolumeRequest>,
-}
+use super::{ClusterVolumes, has_its_files, named, removal};
 
 impl ClusterVolumes {
     pub(super) async fn relocate_unused(&self, asked: &v1::MoveVolumeRequest, members: Vec<Member>) -> Result<v1::VolumeView, Failure> {
@@ -29,57 +20,24 @@ impl ClusterVolumes {
             None => self.holder(members.clone(), &asked.volume, to).await?,
         };
         check(&volume, to)?;
-        let mut copied = self.copy_or_recognise(&volume, &from, to).await?;
-        let warning = self.remove_original(&volume, &copied, &from, to).await?;
-        copied.volume.warnings.extend(warning);
-        Ok(v1::VolumeView { node: to.hostname.clone(), ..copied.volume })
-    }
-
-    /// Copies a volume, or finds an equal one on the destination.
-    async fn copy_or_recognise(&self, volume: &v1::VolumeView, from: &Member, to: &Member) -> Result<Copied, Failure> {
-        let existing = self.volume_on(to, &volume.name).await?;
         // A disk may be mounted at a volume that the destination had before, so that is emptied instead of removed.
-        let files_only = existing.as_ref().is_some_and(|there| there.is_empty.is_some());
-        let existing = existing.filter(|there| has_its_files(there) && there.is_empty != Some(true));
+        let files_only = self.volume_on(to, &volume.name).await?.is_some_and(|there| there.is_empty.is_some());
         let now_ms = UNIX_EPOCH.elapsed().map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(0));
-        match (self.copy(volume, from, to, now_ms).await, existing) {
-            (Ok((copy, fingerprint)), _) => {
-                let undo = Some(v1::RemoveVolumeRequest { files_only, ..removal(&copy) });
-                Ok(Copied { volume: copy, fingerprint, undo })
-            }
-            (Err(taken), Some(copy)) if taken.kind == FailureKind::AlreadyExists => {
-                let fingerprint = self.fingerprint(from, &volume.name).await?;
-                let Comparison::Equal(warnings) = self.compare(&volume.name, from, to).await? else { return Err(taken) };
-                Ok(Copied { volume: v1::VolumeView { warnings, ..copy }, fingerprint, undo: None })
-            }
-            (Err(failure), _) if matches!(failure.kind, FailureKind::AlreadyExists | FailureKind::NotFound) => Err(failure),
-            (Err(failure), _) => Err(failure.during(stays(volume, from))),
-        }
-    }
-
-    /// Removes the original, and returns its node's warning. If it has changed since it was copied, the copy is undone instead.
-    async fn remove_original(
-        &self,
-        volume: &v1::VolumeView,
-        copied: &Copied,
-        from: &Member,
-        to: &Member,
-    ) -> Result<Option<String>, Failure> {
-        let (mut source, mut target) = (self.client(from)?, self.client(to)?);
+        let copy = self.copy(&volume, &from, to, now_ms).await.map_err(|failure| match failure.kind {
+            FailureKind::AlreadyExists | FailureKind::NotFound => failure,
+            _ => failure.during(stays(&volume, &from)),
+        })?;
         let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
-        self.refuse_changed(to, &copied.volume).await.map_err(|failure| failure.during(&during))?;
-        let failure = match source.remove(v1::RemoveVolumeRequest { fingerprint: Some(copied.fingerprint), ..removal(volume) }).await {
-            Ok(answer) => return Ok(Some(answer.into_inner().warning).filter(|warning| !warning.is_empty())),
-            Err(status) => status_to_failure(status),
+        self.refuse_changed(to, &copy).await.map_err(|failure| failure.during(&during))?;
+        let Err(failure) = self.client(&from)?.remove(removal(&volume)).await.map_err(status_to_failure) else {
+            return Ok(v1::VolumeView { node: to.hostname.clone(), ..copy });
         };
         // Only a refusal proves that the original is still there.
-        if failure.kind == FailureKind::FailedPrecondition
-            && let Some(undo) = copied.undo.clone()
-            && target.remove(undo).await.is_ok()
-        {
-            return Err(failure.during(stays(volume, from)));
+        let undo = v1::RemoveVolumeRequest { files_only, ..removal(&copy) };
+        if failure.kind == FailureKind::FailedPrecondition && self.client(to)?.remove(undo).await.is_ok() {
+            return Err(failure.during(stays(&volume, &from)));
         }
-        Err(failure.during(during).hint("run the same command again"))
+        Err(failure.during(during).hint(format!("`rconctl volume rm --node {} {}` removes the original", from.hostname, volume.name)))
     }
 
     /// The volume on the node that `--from` names.

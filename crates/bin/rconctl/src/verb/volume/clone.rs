@@ -21,7 +21,7 @@ pub struct Args {
     /// Set a label: KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
-    /// Pause the containers that use the source during the copy
+    /// Pause the containers that use the source during the copy, which fails if a file changes
     #[arg(long)]
     pause: bool,
 }

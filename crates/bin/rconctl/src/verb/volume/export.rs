@@ -20,7 +20,7 @@ pub struct Args {
     /// File to write, compressed according to its extension: .tar, .tar.gz or .tar.zst; standard output if none is given
     #[arg(short, long)]
     output: Option<PathBuf>,
-    /// Pause the containers that use the volume during the export
+    /// Pause the containers that use the volume during the export, which fails if a file changes
     #[arg(long)]
     pause: bool,
     #[command(flatten)]

@@ -1,7 +1,7 @@
 //! `--node`: the volumes of another node, through a manager.
 
 use clap::Args;
-use rcon_proto::v1;
+use rcon_proto::{v1, volumes::local_name};
 use rcon_rpc::{Channel, batches::collect, v1::node_volumes_client::NodeVolumesClient};
 use rcon_types::{Failure, FailureKind};
 
@@ -24,7 +24,8 @@ impl NodeFlag {
     /// The node's volume of this name.
     pub async fn find(&self, mut client: NodeVolumesClient<Channel>, name: &str) -> Result<v1::VolumeView, Report> {
         let listed = Box::pin(collect(client.stream_list(v1::ListVolumesRequest::default()))).await?;
-        listed.volumes.into_iter().find(|volume| volume.name == name).ok_or_else(|| {
+        let local = local_name(name);
+        listed.volumes.into_iter().find(|volume| volume.name == local).ok_or_else(|| {
             let message = format!("there is no volume `{name}` on node `{}`", self.node.as_deref().unwrap_or_default());
             Failure::new(FailureKind::NotFound, message).hint("`rconctl volume ls --cluster` lists the volumes of all nodes").into()
         })

@@ -119,3 +119,39 @@ fn a_serving_route_moves_only_to_a_port_on_which_its_tasks_may_listen() {
     spec.task.as_mut().unwrap().force_update = 1;
     assert_eq!(moved(&fixture, spec), None);
 }
+
+/// A service of a stack that writes to a volume, which the stack names unless it is external.
+fn writer(stack: &str, name: &str, volume: &str, is_external: bool) -> v1::ServiceSpec {
+    let labels: BTreeMap<String, String> = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
+    let source =
+        v1::VolumeMount { name: volume.into(), labels: if is_external { BTreeMap::new() } else { labels.clone() }, ..Default::default() };
+    let mut spec = v1::ServiceSpec { labels, ..service_spec(&format!("{stack}_{name}"), &[], None) };
+    let mount = v1::Mount { target: format!("/{stack}"), read_only: false, source: Some(v1::mount::Source::Volume(source)) };
+    spec.task.as_mut().unwrap().container.as_mut().unwrap().mounts.push(mount);
+    spec
+}
+
+#[test]
+fn only_a_new_clash_of_names_is_refused() {
+    let mut fixture = Fixture::new();
+    fixture.create_service(writer("shop", "db", "shop_eu_data", false));
+    let (renamed, other_stack) = (writer("shop", "pg", "shop_eu_data", false), writer("shop_eu", "db", "shop_eu_data", false));
+    let mut sharing = renamed.clone();
+    sharing.labels.insert("rcon.shares-volumes".into(), "true".into());
+    for (spec, deployed, is_refused) in [
+        (&renamed, None, true),
+        (&renamed, Some(&["shop_pg"][..]), true),
+        (&renamed, Some(&["shop_db", "shop_pg"][..]), false),
+        (&sharing, None, false),
+        (&other_stack, None, true),
+        (&writer("shop_eu", "db", "shop_eu_data", true), None, false),
+    ] {
+        let deployed: Option<BTreeSet<String>> = deployed.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
+        let checked = check_volumes(&fixture.state, &fixture.state, spec, deployed.as_ref());
+        assert_eq!(checked.is_err(), is_refused, "{} of {deployed:?}: {checked:?}", spec.name);
+    }
+    for spec in [renamed, other_stack] {
+        fixture.create_service(spec.clone());
+        check_volumes(&fixture.state, &fixture.state, &spec, None).unwrap();
+    }
+}
