@@ -311,7 +311,7 @@ fn a_volume_stays_where_moving_it_would_lose_something() {
     let cluster = Cluster::one_manager(2);
     cluster.import_image("h1");
     let [h1, h2] = ["h1", "h2"].map(|host| cluster.rconctl(host));
-    shell(&h1, &["-v", "data:/d"], IMAGE, "head -c 8000000 /dev/urandom > /d/large").unwrap();
+    shell(&h1, &["-v", "data:/d"], IMAGE, "head -c 16000000 /dev/urandom > /d/large").unwrap();
     h2.run(&["volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "data"]).unwrap();
     let taken = h1.fail(&["volume", "move", "--from", "h1", "data", "h2"]).unwrap();
     assert!(taken.contains("already has a volume"), "{taken}");
