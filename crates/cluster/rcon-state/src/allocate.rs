@@ -1,9 +1,13 @@
 //! What to give out next: pure functions of what is in use.
 
+mod fixed;
+
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use rcon_types::{Vni, net::following};
+
+pub(crate) use self::fixed::{FixedAddress, overlays};
 
 /// The first VNI from `next` on that is not in use, starting over at [`Vni::FIRST`] after the last one.
 pub(crate) fn vni(next: Vni, in_use: impl Fn(Vni) -> bool) -> Option<Vni> {

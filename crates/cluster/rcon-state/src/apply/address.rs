@@ -3,17 +3,22 @@
 //! A service has those of its specification, and keeps those of an earlier one while tasks of that are left. So the clients of the old
 //! tasks notice nothing of an update that is slow, paused or rolled back.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use bytes::Bytes;
 use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_types::{NetworkId, ServiceId, TemplateId};
 
 use super::Transition;
-use crate::{error::Refusal, migrate::Rule};
+use crate::{
+    allocate::{FixedAddress, overlays},
+    error::Refusal,
+    migrate::Rule,
+};
 
 impl Transition {
-    /// The addresses that `spec` asks for. A service keeps its VIPs on the networks that it stays on or returns to.
+    /// The addresses that `spec` asks for. A service keeps its VIPs on the networks that it stays on or returns to, unless this
+    /// transaction makes one of them a fixed address.
     pub(super) fn allocate_addresses(&mut self, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<Vec<v1::ServiceAddress>, Refusal> {
         let mut addresses: Vec<v1::ServiceAddress> = Vec::new();
         for (network, attachment) in overlays(spec.task.as_ref()) {
@@ -23,7 +28,8 @@ impl Transition {
             if network == INGRESS_NETWORK || addresses.iter().any(|other| is_on(other, network)) {
                 return Err(Refusal::invalid(format!("network {network} is the ingress network, or is named twice")));
             }
-            let held = service.addresses.iter().find(|old| is_on(old, network) && has_vips(old));
+            let yields = |old: &v1::ServiceAddress| vips(old).any(|vip| self.reserved_addresses.contains(&FixedAddress::Ip(network, vip)));
+            let held = service.addresses.iter().find(|old| is_on(old, network) && has_vips(old) && !yields(old));
             let released = || service.released_addresses.iter().find(|old| is_on(old, network) && self.are_vips_free(network, old));
             let (ipv4, ipv6) = match held.or_else(released) {
                 _ if !uses_vips(spec.endpoint.as_ref()) => (Bytes::new(), Bytes::new()),
@@ -32,7 +38,8 @@ impl Transition {
             };
             let (name, aliases, ports) = (spec.name.clone(), attachment.aliases.clone(), service.ports.clone());
             let (service_id, network_id) = (service.id.clone(), convert::id_bytes(network));
-            addresses.push(v1::ServiceAddress { service_id, network_id, name, aliases, ipv4, ipv6, ports, stack: String::new() });
+            let address = v1::ServiceAddress { service_id, network_id, name, aliases, ipv4, ipv6, ports, ..Default::default() };
+            addresses.push(v1::ServiceAddress { fixed_ipv4: attachment.ipv4.clone(), fixed_ipv6: attachment.ipv6.clone(), ..address });
         }
         Ok(addresses)
     }
@@ -101,8 +108,7 @@ impl Transition {
     }
 
     fn are_vips_free(&self, network: NetworkId, address: &v1::ServiceAddress) -> bool {
-        let mut vips = [&address.ipv4, &address.ipv6].into_iter().filter_map(|bytes| convert::ip("vip", bytes).ok().flatten());
-        vips.all(|vip| !self.state.workloads.index.vips.contains(&(network, vip)) && self.state.endpoint_by_address(network, vip).is_none())
+        vips(address).all(|vip| !self.is_in_use(network, vip) && !self.is_fixed(FixedAddress::Ip(network, vip)))
     }
 }
 
@@ -134,18 +140,16 @@ fn keep(addresses: &mut Vec<v1::ServiceAddress>, old: &v1::ServiceAddress, alias
     }
 }
 
-/// The attachments to overlays. `host` and `none` are no ids.
-fn overlays(task: Option<&v1::TaskSpec>) -> impl Iterator<Item = (NetworkId, &v1::NetworkAttachment)> {
-    let attachments = task.into_iter().flat_map(|task| &task.container).flat_map(|container| &container.networks);
-    attachments.filter_map(|attachment| Some((attachment.network.parse().ok()?, attachment)))
-}
-
 fn uses_vips(endpoint: Option<&v1::EndpointSpec>) -> bool {
     endpoint.is_none_or(|endpoint| endpoint.mode() == v1::EndpointMode::Vip)
 }
 
 fn is_on(address: &v1::ServiceAddress, network: NetworkId) -> bool {
     address.network_id[..] == network.to_bytes()
+}
+
+fn vips(address: &v1::ServiceAddress) -> impl Iterator<Item = IpAddr> {
+    [&address.ipv4, &address.ipv6].into_iter().filter_map(|bytes| convert::ip("vip", bytes).ok().flatten())
 }
 
 fn has_vips(address: &v1::ServiceAddress) -> bool {
