@@ -159,19 +159,20 @@ impl View {
     /// `None` for a name that is none of ours; empty for one without addresses. They are sorted, and may repeat.
     #[must_use]
     pub fn addresses(&self, name: &str) -> Option<&[IpAddr]> {
-        self.entry(name).map(|entry| entry.addresses.as_slice())
+        self.entry(name, |_| true).map(|entry| entry.addresses.as_slice())
     }
 
-    /// The SRV records of a name, which is looked up as in [`View::addresses`].
+    /// The SRV records of a name, which is looked up as in [`View::addresses`]. A zone that gives it only addresses hides none.
     #[must_use]
     pub fn targets(&self, name: &str) -> Option<&[SrvTarget]> {
-        self.entry(name).map(|entry| entry.targets.as_slice())
+        let entry = self.entry(name, |entry| !entry.targets.is_empty()).or_else(|| self.entry(name, |_| true));
+        entry.map(|entry| entry.targets.as_slice())
     }
 
-    fn entry(&self, name: &str) -> Option<&Entry> {
+    fn entry(&self, name: &str, counts: fn(&Entry) -> bool) -> Option<&Entry> {
         let name = normal(name);
-        let exact = self.zones.iter().find_map(|zone| zone.entry(&name));
-        exact.or_else(|| self.zones.iter().find_map(|zone| zone.entry(below(&name, &zone.name)?)))
+        let exact = self.zones.iter().filter_map(|zone| zone.entry(&name));
+        exact.chain(self.zones.iter().filter_map(|zone| zone.entry(below(&name, &zone.name)?))).find(|entry| counts(entry))
     }
 
     /// The name of an address, as `web.backend`. `None` for an address that is none of ours.
@@ -275,6 +276,18 @@ mod tests {
         assert_eq!(found(&view, "my_app-1.2"), Some(vec!["10.0.0.5".to_owned()]));
         assert_eq!(found(&view, "web.back.end"), Some(vec!["10.0.1.2".to_owned()]));
         assert_eq!(found(&view, "api").unwrap().len(), 2, "a name of several hosts");
+    }
+
+    #[test]
+    fn a_tasks_own_name_hides_the_vip_but_not_the_srv_records() {
+        let own = vec![host(&["web"], &["10.0.0.3"])];
+        let all = vec![host(&["web"], &["10.0.0.2"]), host(&["web.1.a", "_80._tcp.web"], &["10.0.0.3"])];
+        let zones = [own, all].map(|hosts| Arc::new(Zone::new(&DnsNetwork { name: "front".to_owned(), hosts })));
+        let view = View { zones: zones.into(), ..View::default() };
+        for name in ["web", "web.front"] {
+            assert_eq!((found(&view, name), view.targets(name).unwrap().len()), (Some(vec!["10.0.0.3".to_owned()]), 1));
+        }
+        assert_eq!(view.name("10.0.0.3".parse().unwrap()), Some("web.1.a.front"));
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub(crate) const LEASE_GRACE: Duration = Duration::from_secs(20);
 pub(crate) const NETWORKS_A_CONTAINER: usize = 64;
 /// Aliases that one container may have on one network.
 pub(crate) const ALIASES_A_NETWORK: usize = 64;
+/// The most backends of a `dnsrr` service that a task which does not serve finds beside itself under that name.
+pub(crate) const OWN_NAME_PEERS: usize = 64;
 /// The first and the longest pause before a kernel that cannot enforce all allow lists is probed again.
 pub(crate) const POLICY_PROBE_RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// The longest rest between tries to have CNI plugins take down what nobody holds any more.

@@ -65,6 +65,7 @@ fn partial_snapshot(
     let mut snapshot = DnsSnapshot { upstreams: resolvers.servers.clone(), ..DnsSnapshot::default() };
     let held = held_endpoints(table, |network| needed.contains(network));
     let services = ServiceNames::new(set, &held);
+    let mut own_hosts: BTreeMap<Bytes, Vec<DnsHost>> = BTreeMap::new();
     for assignment in &set.networks {
         let Some(network) = &assignment.network else { continue };
         let Some(id) = NetworkId::from_slice(&network.id).ok().filter(|id| needed.contains(id)) else { continue };
@@ -74,6 +75,7 @@ fn partial_snapshot(
         if id != INGRESS_NETWORK && !skipped.contains(&id) {
             hosts = overlay_hosts(&services, &network.id, &assignment.endpoints);
         }
+        own_hosts.extend(services.own_hosts(&network.id, &assignment.endpoints));
         snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
     }
     // Containers do not find each other on the default network.
@@ -90,6 +92,14 @@ fn partial_snapshot(
         if networks.is_empty() && !held.attached.iter().any(|attached| attached.lease.is_some()) {
             // The cluster has not told of its network yet.
             continue;
+        }
+        for attached in &held.attached {
+            let id = attached.network_id.to_string();
+            let Some(hosts) = own_hosts.remove(&attached.endpoint_id.to_bytes()[..]) else { continue };
+            let Some((at, network)) = networks.iter().position(|key| *key == id).zip(snapshot.networks.get(&id)) else { continue };
+            let (key, name) = (format!("{id} for {container}"), network.name.clone());
+            networks.insert(at, key.clone());
+            snapshot.networks.insert(key, DnsNetwork { name, hosts });
         }
         let on_named = held.attached.iter().filter_map(|attached| {
             link_aliases(snapshot.networks.get(&attached.network_id.to_string())?, held.names.links.iter().chain(&attached.request.links))

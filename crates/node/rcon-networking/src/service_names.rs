@@ -4,7 +4,7 @@
 //!
 //! | name | answer |
 //! |---|---|
-//! | `NAME` | the VIPs; in `dnsrr` mode the backends |
+//! | `NAME` | the VIPs, or the fixed addresses in their place; in `dnsrr` mode the backends |
 //! | `tasks.NAME` | the backends |
 //! | `all.tasks.NAME` | every task, from its assignment on |
 //! | `SLOT.NAME` | the task of that slot, from its assignment on; in global modes SLOT is the node's id |
@@ -14,6 +14,8 @@
 //! backends, unless nothing else is left.
 //!
 //! A task that only awaits a port has the names of a backend, since it may look for its peers and itself before it listens.
+
+mod own;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -81,7 +83,10 @@ impl<'set> ServiceNames<'set> {
     ) {
         let names: Vec<&String> = [&service.name].into_iter().chain(&service.aliases).collect();
         let prefixed = |prefix: &str| -> Vec<String> { names.iter().map(|name| format!("{prefix}.{name}")).collect() };
-        let vips = addresses(&service.ipv4, &service.ipv6);
+        let vips = addresses(
+            fixed_or_vip(&service.fixed_ipv4, &service.ipv4, tasks.iter().filter(|task| task.serving).map(|task| &task.ipv4)),
+            fixed_or_vip(&service.fixed_ipv6, &service.ipv6, tasks.iter().filter(|task| task.serving).map(|task| &task.ipv6)),
+        );
         let ports: BTreeSet<(u16, &str)> =
             service.ports.iter().filter_map(|port| Some((port.target.try_into().ok()?, port.protocol.as_str()))).collect();
         let mut backend_names = prefixed("tasks");
@@ -144,6 +149,11 @@ impl<'set> ServiceNames<'set> {
     pub(super) fn is_on_live_node(&self, task: &v1::Endpoint) -> bool {
         !self.down_nodes.contains(&task.node_id)
     }
+}
+
+/// A fixed address takes the place of a VIP, unless a task of an earlier specification still serves at another one.
+fn fixed_or_vip<'a>(fixed: &'a Bytes, vip: &'a Bytes, mut serving: impl Iterator<Item = &'a Bytes>) -> &'a [u8] {
+    if !fixed.is_empty() && !vip.is_empty() && serving.all(|address| address == fixed) { fixed } else { vip }
 }
 
 /// A task under its own name and its container's short id.

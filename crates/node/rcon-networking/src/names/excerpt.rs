@@ -29,6 +29,10 @@ pub(super) fn changed_hosts(sources: [Sources<'_>; 2], id: NetworkId) -> Option<
 
     // A VIP without live backends, and a container on a down node, yield their names to any task.
     let addresses = sources[1].set.service_addresses.iter().filter(|service| service.network_id == network);
+    // Whether a service's name gives its fixed address depends on all its tasks.
+    if addresses.clone().any(|service| !service.fixed_ipv4.is_empty() || !service.fixed_ipv6.is_empty()) {
+        return None;
+    }
     let mut names = addresses.flat_map(|service| service.aliases.iter().chain([&service.name]));
     let mut containers = old.endpoints.iter().chain(&new.endpoints).filter(|endpoint| endpoint.task_id.is_empty());
     if names.any(|name| may_name_one_task(name)) || containers.any(|container| !services[1].is_on_live_node(container)) {

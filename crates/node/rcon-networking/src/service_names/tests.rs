@@ -159,3 +159,47 @@ fn a_task_that_only_awaits_a_port_is_found_by_its_peers() {
         assert_eq!(lookup(&assignments(false), &tasks, name), Some(vec![11, 13]), "{name}");
     }
 }
+
+#[test]
+fn a_fixed_address_takes_the_place_of_the_vip_unless_another_task_serves() {
+    let mut set = assignments(true);
+    set.service_addresses[0].fixed_ipv4 = vec![10, 0, 0, 11].into();
+    for (tasks, expected) in [(vec![], 11), (vec![task(11, 1, OWN, true)], 11), (vec![task(13, 1, LIVE, true)], VIP)] {
+        assert_eq!(lookup(&set, &tasks, "www"), Some(vec![expected]));
+    }
+}
+
+/// The last bytes of the addresses that task 11 has for a name in place of the network's.
+fn own(set: &v1::Assignments, endpoints: &[v1::Endpoint], name: &str) -> Vec<u8> {
+    let hosts = ServiceNames::new(set, &BTreeSet::from([id(11)])).own_hosts(&id(8), endpoints).remove(&id(11)).unwrap_or_default();
+    hosts.iter().filter(|host| host.names == [name]).flat_map(|host| &host.addresses).map(|ip| convert::ip_bytes(*ip)[3]).collect()
+}
+
+#[test]
+fn a_task_finds_itself_by_its_services_names_until_it_serves_beside_another_slot() {
+    for (vip, serving, other, expected) in [
+        (true, false, task(13, 2, LIVE, false), &[11][..]),
+        (true, false, task(13, 1, LIVE, true), &[11]),
+        (true, true, task(13, 1, LIVE, true), &[11]),
+        (true, false, task(13, 2, LIVE, true), &[11, VIP]),
+        (false, false, task(13, 2, LIVE, true), &[11, 13]),
+        (true, true, task(13, 2, LIVE, true), &[]),
+        (false, true, task(13, 2, LIVE, true), &[]),
+    ] {
+        for name in ["web", "www"] {
+            assert_eq!(own(&assignments(vip), &[task(11, 1, OWN, serving), other.clone()], name), expected, "{vip} {serving} {other:?}");
+        }
+    }
+}
+
+#[test]
+fn a_tasks_own_name_hides_no_other_holder() {
+    let mut set = assignments(true);
+    let other =
+        v1::ServiceAddress { service_id: id(7), name: "next".into(), ipv4: vec![10, 0, 0, 101].into(), ..set.service_addresses[0].clone() };
+    set.service_addresses.push(other);
+    let tasks = [task(11, 1, OWN, false), v1::Endpoint { service_id: id(7), ..task(13, 1, LIVE, true) }];
+    assert_eq!((own(&set, &tasks, "web"), own(&set, &tasks, "www")), (vec![11], vec![11, 101]));
+    let container = v1::Endpoint { task_id: Bytes::new(), aliases: vec!["WWW".into()], ..task(14, 0, LIVE, false) };
+    assert!(own(&set, &[task(11, 1, OWN, true), container], "www").is_empty());
+}
