@@ -1,4 +1,4 @@
-# A cluster of rcon on AWS: hosts with Debian 12 that reach each other at three ports and by ping, and that nobody reaches from outside.
+# A cluster of rcon on AWS: hosts with Debian 12 that reach each other at the cluster's ports and by ping, and that nobody reaches from outside.
 #
 #   terraform init && terraform apply -var package_url=https://… -var package_sha256=…
 #
@@ -83,6 +83,8 @@ locals {
   ports = {
     cluster   = { protocol = "tcp", port = 2377 }
     plain     = { protocol = "udp", port = 4789 }
+    wireguard = { protocol = "udp", port = 2377 }
+    # WireGuard, in a cluster that was created before rcon 0.4.
     encrypted = { protocol = "udp", port = 51820 }
   }
   # Nodes measure the MTU of a path with echo requests.

@@ -105,14 +105,14 @@ fn actionlint_accepts_the_workflow() {
 }
 
 #[test]
-fn the_cloud_opens_three_ports_among_its_hosts_and_fills_every_name_of_the_user_data() {
+fn the_cloud_opens_the_clusters_ports_among_its_hosts_and_fills_every_name_of_the_user_data() {
     let read = |name: &str| fs::read_to_string(file("deploy/cloud").join(name)).unwrap();
     let all = |pattern: &str, text: &str| -> Vec<String> {
         let groups = |found: regex::Captures<'_>| found.iter().skip(1).flatten().map(|group| group.as_str()).collect::<Vec<_>>().join(" ");
         Regex::new(pattern).unwrap().captures_iter(text).map(groups).collect()
     };
     let plan = read("main.tf");
-    assert_eq!(all(r#"protocol = "(\w+)", port = (\d+)"#, &plan), ["tcp 2377", "udp 4789", "udp 51820"]);
+    assert_eq!(all(r#"protocol = "(\w+)", port = (\d+)"#, &plan), ["tcp 2377", "udp 4789", "udp 2377", "udp 51820"]);
     let rules = all(r"ingress([^}]*)\}", &plan);
     assert!(matches!(&rules[..], [rule] if rule.contains("local.ports") && !rule.contains("cidr")), "{rules:?}");
     for template in ["first.yaml", "join.yaml"] {

@@ -120,17 +120,17 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
         // A veth passes a GSO batch of small datagrams as one large packet, which the rule would drop.
         cluster.lab.run(host, &["ethtool", "-K", "eth0", "tx-udp-segmentation", "off"]).unwrap().success().unwrap();
     }
-    cut(&cluster, "udp dport 51820 ip length > 1300");
+    cut(&cluster, "udp dport 2377 ip length > 1300");
     expect(&cluster, &["web", "db"], "mtu", "is below the MTU of their interfaces");
     mend(&cluster);
     cut(&cluster, "meta l4proto { tcp, udp } th dport 51821");
-    cut(&cluster, "iifname h2 udp dport 51820");
+    cut(&cluster, "iifname h2 udp dport 2377");
     expect_while_blocked(&cluster, &["web", "db"], "path", "nothing that `db` sends arrives at `web`");
     for host in ["h1", "h2"] {
         // Whoever comes back has no session with anybody.
         cluster.lab.kill(host, Some("rcond tunnel")).unwrap();
     }
-    expect_while_blocked(&cluster, &["web", "db"], "no-handshake", "UDP port 51820");
+    expect_while_blocked(&cluster, &["web", "db"], "no-handshake", "UDP port 2377");
     let joined = cluster.rconctl("h1").finish(&["run", "--rm", "--network", "sealed", IMAGE, "true"]).unwrap();
     assert!(joined.stderr.contains("no WireGuard handshake yet with h2"), "{joined:?}");
     mend(&cluster);

@@ -228,9 +228,9 @@ fn a_deploy_changes_nothing_while_a_firewall_blocks_wireguard_and_encrypts_throu
     let cluster = cluster_with_plain_stack("");
     let firewall = |script| cluster.lab.run("h2", &["nft", script]).unwrap().success().unwrap();
     firewall("add table inet blocked; add chain inet blocked input { type filter hook input priority -10; }");
-    firewall("add rule inet blocked input udp dport 51820 drop");
+    firewall("add rule inet blocked input udp dport 2377 drop");
     let refused = deploy(&cluster, "");
-    let expected = ["was not encrypted", "h1 and h2", "51820", "--keep-plain app_default"];
+    let expected = ["was not encrypted", "h1 and h2", "2377", "--keep-plain app_default"];
     assert!(!refused.status.success() && expected.iter().all(|text| refused.stderr.contains(text)), "{refused:?}");
     assert!(has_cleartext(&cluster, || wait_until_served(&cluster)));
     assert_eq!(overlays(&cluster), "app_default");
@@ -250,7 +250,7 @@ fn a_node_to_which_tasks_may_move_needs_a_tunnel_too() {
     let cluster = Cluster::one_manager(2);
     let h1 = cluster.rconctl("h1");
     h1.line(CREATE_PLAIN).unwrap();
-    let rules = "table inet blocked { chain input { type filter hook input priority -10; udp dport 51820 drop; }; }";
+    let rules = "table inet blocked { chain input { type filter hook input priority -10; udp dport 2377 drop; }; }";
     cluster.lab.run("h2", &["nft", rules]).unwrap().success().unwrap();
     let error = h1.fail(&["network", "encrypt", "backend"]).unwrap();
     assert!(error.contains("no tunnel connects nodes h1 and h2") && !is_encrypted(&cluster, "backend"), "{error}");
@@ -265,7 +265,7 @@ fn status_and_network_top_name_a_blocked_tunnel() {
         return;
     }
     let (cluster, hosts) = (Cluster::one_manager(2), ["h1", "h2"]);
-    let rules = "table inet blocked { chain input { type filter hook input priority -10; udp dport 51820 drop; }; }";
+    let rules = "table inet blocked { chain input { type filter hook input priority -10; udp dport 2377 drop; }; }";
     cluster.lab.run("h2", &["nft", rules]).unwrap().success().unwrap();
     cluster.rconctl("h1").line("network create -d overlay --attachable backend").unwrap();
     for host in hosts {
@@ -296,7 +296,7 @@ fn encryption_in_place_continues_when_the_leader_is_lost() {
     h2.line("node update --availability pause h1").unwrap();
     // The check of the tunnels lasts while this rule does.
     let firewall = |script| cluster.lab.run("h3", &["nft", script]).unwrap().success().unwrap();
-    firewall("table inet blocked { chain input { type filter hook input priority -10; udp dport 51820 drop; }; }");
+    firewall("table inet blocked { chain input { type filter hook input priority -10; udp dport 2377 drop; }; }");
     thread::scope(|scope| {
         let command = scope.spawn(|| h2.line("network encrypt backend"));
         eventually("both nodes are on the temporary overlay", || {

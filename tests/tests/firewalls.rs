@@ -11,7 +11,7 @@ const BESIDE_DOCKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/besi
 /// The rules of docs/firewalls.md, which refuse all other connections.
 pub const FIREWALL: &str = r#"nft 'table inet own { chain input { type filter hook input priority 0; policy drop;
     ct state established,related accept; iif lo accept; meta l4proto { icmp, ipv6-icmp } accept;
-    tcp dport 2377 accept; udp dport { 4789, 51820 } accept; reject; };
+    tcp dport 2377 accept; udp dport { 2377, 4789 } accept; reject; };
     chain forward { type filter hook forward priority 0; policy drop; iifname "rc*" accept; oifname "rc*" accept; }; }'"#;
 /// The last arguments of a command that starts a web server on port 80.
 pub static SERVER: LazyLock<String> = LazyLock::new(|| format!("--init {IMAGE} httpd -f -h /www"));
@@ -51,7 +51,7 @@ fn plain_overlays_pass_a_firewall_that_opens_their_port_for_new_connections() {
     }
     let is_untracked = || shell(&cluster, "h1", "nft list table inet rcon").unwrap().contains("notrack");
     assert!(is_untracked());
-    let rules = "ct state established,related accept; ct state new tcp dport 2377 accept; ct state new udp dport { 4789, 51820 } accept";
+    let rules = "ct state established,related accept; ct state new tcp dport 2377 accept; ct state new udp dport { 2377, 4789 } accept";
     let table = format!("table inet filter {{ chain input {{ type filter hook input priority 0; policy drop; {rules}; }}; }}");
     cluster.lab.run("h1", &["nft", &table]).unwrap().success().unwrap();
     eventually("the overlay passes", || cluster.rconctl("h1").run(&["network", "doctor", "on-h1", "on-h2"]));

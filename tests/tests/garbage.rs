@@ -27,7 +27,7 @@ const CONNECTIONS: usize = 12;
 /// When a server has to have hung up on whoever talks nonsense; ours take ten seconds at most.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Ports that other nodes reach: plain and encrypted overlays.
-const UDP_PORTS: [u16; 2] = [4789, 51820];
+const UDP_PORTS: [u16; 2] = [4789, 2377];
 const CONTROL_PORT: u16 = 2377;
 
 #[test]

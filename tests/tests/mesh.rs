@@ -357,7 +357,7 @@ fn the_doctor_follows_a_published_port_through_the_mesh_and_names_the_broken_par
 
     nft("fabric", "table bridge cut { chain c { type filter hook forward priority 0; tcp dport 8080 drop; }; }");
     expect("h1", "unreachable", "node h2 cannot connect to the published port");
-    nft("fabric", "add rule bridge cut c meta l4proto { tcp, udp } th dport { 51820, 51821 } drop");
+    nft("fabric", "add rule bridge cut c meta l4proto . th dport { udp . 2377, udp . 51821, tcp . 51821 } drop");
     // If the block lasts, a node turns to relays, and the verdict is then about them.
     eventually("the doctor blames the path to h2", || {
         let report = cluster.rconctl("h1").finish(&["network", "doctor", "--format", "json", "h1", "web"])?.stdout;

@@ -42,7 +42,7 @@ fn the_doctor_waits_for_a_relay_where_the_direct_path_is_blocked() {
         return;
     }
     let cluster = Cluster::one_manager(2);
-    let block = "table inet blocked { chain input { type filter hook input priority 0; iifname eth0 udp dport 51820 drop; }; }";
+    let block = "table inet blocked { chain input { type filter hook input priority 0; iifname eth0 udp dport 2377 drop; }; }";
     cluster.lab.run("h2", &["nft", block]).unwrap().success().unwrap();
     let measured = cluster.rconctl("h1").line("network doctor --throughput h1 h2").unwrap();
     assert_eq!(measured.matches("Mbit/s through relay h1").count(), 2, "{measured}");
@@ -55,7 +55,7 @@ fn a_stream_that_stops_is_an_error() {
     }
     let cluster = Cluster::one_manager(2);
     // Handshakes and probes are smaller, so the path stays direct.
-    let rule = "iifname eth0 udp dport 51820 meta length > 500 quota over 200 kbytes drop";
+    let rule = "iifname eth0 udp dport 2377 meta length > 500 quota over 200 kbytes drop";
     let table = format!("table inet cut {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}");
     cluster.lab.run("h2", &["nft", &table]).unwrap().success().unwrap();
     let finished = cluster.lab.run("h1", &["sh", "-c", MEASURE]).unwrap();

@@ -29,7 +29,7 @@ fn traffic_drops_handshakes_and_round_trips_are_shown_and_served_as_metrics() {
         ensure!(["Handshake", "RoundTrip", "Packets", "Dropped"].iter().all(|key| node[key] != "-" && node[key] != "0/s"), "{node}");
         Ok(())
     });
-    cluster.lab.run("h2", &["bash", "-c", "echo junk > /dev/udp/10.99.0.11/51820"]).unwrap().success().unwrap();
+    cluster.lab.run("h2", &["bash", "-c", "echo junk > /dev/udp/10.99.0.11/2377"]).unwrap().success().unwrap();
     // An ARP request in the name of the gateway.
     let steal = "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind; busybox arping -U -c 1 -I eth0 -s 10.0.0.1 10.0.0.1";
     let reader = format!("--net=/run/rcond/netns/{}", h1.run(&["inspect", "--format", "{{.Id}}", "reader"]).unwrap());

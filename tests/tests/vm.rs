@@ -250,7 +250,7 @@ fn a_port_that_is_taken_is_named(cluster: &Cluster) {
         ensure!(problems.contains("another program is using"), "{problems}");
         Ok(())
     });
-    cluster.rconctl("h1").run(&["swarm", "update", "--encrypted-port", "51820"]).unwrap();
+    cluster.rconctl("h1").run(&["swarm", "update", "--encrypted-port", "2377"]).unwrap();
     reads_the_page(cluster, "h1");
 }
 

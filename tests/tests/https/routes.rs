@@ -222,7 +222,7 @@ fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
     shows("serving", "running", "");
 
     // The task is healthy and no client asks, but h1 has no path to it.
-    let firewall = "add table inet test; add chain inet test in { type filter hook input priority -10; }; add rule inet test in meta l4proto { tcp, udp } th dport { 51820, 51821 } drop";
+    let firewall = "add table inet test; add chain inet test in { type filter hook input priority -10; }; add rule inet test in meta l4proto . th dport { udp . 2377, udp . 51821, tcp . 51821 } drop";
     cluster.lab.run("h1", &["nft", firewall]).unwrap().success().unwrap();
     let added = h1.finish(&["service", "update", "--route-add", &route("b.test", 80), "web"]).unwrap();
     assert!(added.stdout.contains("http://b.test: degraded"), "{}", added.stdout);

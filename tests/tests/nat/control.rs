@@ -51,7 +51,7 @@ fn public_nodes_run_no_helper_across_a_reboot_and_turn_to_a_relay_when_wireguard
         expect_helpers(&cluster, host, &[]);
     }
 
-    let block = "table bridge cut { chain c { type filter hook forward priority 0; udp dport 51820 drop; }; }";
+    let block = "table bridge cut { chain c { type filter hook forward priority 0; udp dport 2377 drop; }; }";
     cluster.lab.run("fabric", &["nft", block]).unwrap().success().unwrap();
     for host in ["h2", "h3"] {
         // Without a session the block is noticed sooner.
@@ -81,7 +81,7 @@ fn a_chosen_relay_replaces_the_manager_moves_to_another_port_and_ends_with_the_n
     expect_helpers(&cluster, "h2", &[]);
     expect_helpers(&cluster, "h3", &[PATHS]);
     expect_refusal(&cluster, "h1", "node update --relay h3", "node `h3` is behind NAT");
-    expect_refusal(&cluster, "h1", "swarm update --relay-port 51820", "cannot both use port 51820/udp");
+    expect_refusal(&cluster, "h1", "swarm update --relay-port 4789", "cannot both use port 4789/udp");
     expect_refusal(&cluster, "h1", "swarm update --relay-port 2377", "is the control port of node `h1`");
     expect_refusal(&cluster, "h1", &format!("service create -d -p 51821:80 {IMAGE} true"), "uses port 51821/tcp for relays");
     expect_refusal(&cluster, "h1", &format!("run -d -p 51821:53/udp {IMAGE} true"), "uses port 51821/udp for relays");

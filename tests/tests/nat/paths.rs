@@ -11,7 +11,7 @@ use super::{NETWORK, start_container};
 fn helper(cluster: &Cluster, host: &str) -> anyhow::Result<(String, Vec<String>)> {
     let pids = cluster.lab.run(host, &["pgrep", "--full", "^rcond peer-paths"])?.stdout;
     ensure!(pids.lines().count() == 1, "{pids}");
-    let sockets = cluster.lab.run(host, &["ss", "-Hun", "dst", "127.0.0.1:51820"])?.stdout;
+    let sockets = cluster.lab.run(host, &["ss", "-Hun", "dst", "127.0.0.1:2377"])?.stdout;
     let mut sockets: Vec<String> = sockets.split_whitespace().filter(|word| word.contains(':')).map(str::to_owned).collect();
     sockets.sort();
     Ok((pids, sockets))
@@ -24,7 +24,7 @@ fn full_size_packets_pass_a_relay_over_ipv6_through_an_upgrade_until_the_direct_
     }
     let programs = Programs::tested();
     let cluster = Cluster::hosts_with(vec![HostOptions::default(), programs.host(), HostOptions::default()]);
-    let block = "table bridge cut { chain c { type filter hook forward priority 0; udp dport 51820 drop; }; }";
+    let block = "table bridge cut { chain c { type filter hook forward priority 0; udp dport 2377 drop; }; }";
     cluster.lab.run("fabric", &["nft", block]).unwrap().success().unwrap();
     let h1 = cluster.rconctl("h1");
     h1.line("swarm init --advertise-addr fd00:99::11").unwrap();
@@ -52,7 +52,7 @@ fn full_size_packets_pass_a_relay_over_ipv6_through_an_upgrade_until_the_direct_
     assert_eq!(inherited, sockets);
     connection.wait_for_path("relay h1 (udp)");
 
-    let only_ipv4 = "flush chain bridge cut c; add rule bridge cut c ether type ip udp dport 51820 drop";
+    let only_ipv4 = "flush chain bridge cut c; add rule bridge cut c ether type ip udp dport 2377 drop";
     cluster.lab.run("fabric", &["nft", only_ipv4]).unwrap().success().unwrap();
     connection.wait_for_path("direct");
 }

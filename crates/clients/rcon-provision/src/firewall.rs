@@ -41,7 +41,7 @@ pub struct OverlayPorts {
 
 impl OverlayPorts {
     /// Those of a new cluster.
-    pub const DEFAULT: Self = Self { plain: 4789, encrypted: 51820 };
+    pub const DEFAULT: Self = Self { plain: 4789, encrypted: 2377 };
 }
 
 /// A firewall of a host, with some of its rules.
@@ -67,7 +67,7 @@ pub struct Zone {
 }
 
 impl Firewall {
-    /// Reads `KIND [zone=NAME default=yes|no bound=INTERFACE|SOURCE…] RULE…`, where a rule may have several ports: `4789,51820/udp`.
+    /// Reads `KIND [zone=NAME default=yes|no bound=INTERFACE|SOURCE…] RULE…`, where a rule may have several ports: `4789,2377/udp`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut words = text.split_whitespace();
         let name = words.next()?;

@@ -400,7 +400,7 @@ fn a_firewall_gets_its_missing_rules_only_on_request() {
     let mut world = World::running(1, NEW);
     world.add_host();
     world.cluster.ports.plain = 4790;
-    world.hosts[1].system.firewalls = ["ufw 22/tcp 80,443/tcp 4789,51820/udp", "docker"].map(|text| Firewall::parse(text).unwrap()).into();
+    world.hosts[1].system.firewalls = ["ufw 22/tcp 80,443/tcp 4789,2377/udp", "docker"].map(|text| Firewall::parse(text).unwrap()).into();
     assert_eq!((world.stages()[0].as_str(), world.plan().unwrap().warnings.len()), ("h2 install check", 2));
     world.request.open_firewall = true;
     let added = [1, 2].map(|step| world.actions()[step].1.to_string());

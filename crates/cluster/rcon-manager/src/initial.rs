@@ -25,7 +25,7 @@ use crate::{
 /// UDP port of plain overlays: VXLAN's (RFC 7348 §5).
 pub const DATA_PATH_PORT: u16 = 4789;
 /// UDP port of encrypted overlays: WireGuard's customary one.
-pub const ENCRYPTED_PORT: u16 = 51820;
+pub const ENCRYPTED_PORT: u16 = 2377;
 /// Length in bits of each subnet given out of the pools.
 pub const SUBNET_LENGTH: u8 = 24;
 
@@ -199,7 +199,7 @@ mod tests {
         let Fixture { state, founded, .. } = Fixture::new();
         let cluster = state.cluster().unwrap();
         assert_eq!(state.cluster_id(), Some(founded.cluster_id));
-        assert_eq!((cluster.data_path_port, cluster.encrypted_port, cluster.subnet_length), (4789, 51820, 24));
+        assert_eq!((cluster.data_path_port, cluster.encrypted_port, cluster.subnet_length), (4789, 2377, 24));
         assert_eq!(convert::prefix("", cluster.vtep_pool.as_ref().unwrap()).unwrap().to_string(), "100.96.0.0/12");
         let ula = convert::prefix("", cluster.ipv6_pool.as_ref().unwrap()).unwrap();
         assert!(ula.to_string().starts_with("fd") && ula.prefix_len() == 48, "{ula}");
@@ -222,7 +222,7 @@ mod tests {
             Founding { default_address_pools: vec!["224.0.0.0/8".parse().unwrap()], ..founding.clone() },
             Founding { subnet_length: 6, ..founding.clone() },
             Founding { encrypted_port: 4789, ..founding.clone() },
-            Founding { relay_port: 51820, ..founding.clone() },
+            Founding { relay_port: ENCRYPTED_PORT, ..founding.clone() },
             Founding { certificate_life: Duration::from_secs(60), ..founding.clone() },
             Founding { control_address: "nowhere".to_owned(), ..founding.clone() },
         ];

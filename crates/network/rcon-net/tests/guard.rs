@@ -115,11 +115,11 @@ fn what_other_nodes_send_to_the_tunnel_is_not_given_to_a_container_that_was_ther
     let Some(lab) = lab(1) else { return };
     let outside = lab.outsider("outside", &["10.77.0.100/24"]);
     settle(&lab, &[bridge(1, &[11])]);
-    let at_port = |namespace: &Path| inside(namespace, || UdpSocket::bind("0.0.0.0:51820")).unwrap();
+    let at_port = |namespace: &Path| inside(namespace, || UdpSocket::bind("0.0.0.0:2377")).unwrap();
     let (peer, container, tunnel) = (at_port(&outside), at_port(&lab.container(0, 11)), at_port(&lab.hosts[0].namespace));
-    container.send_to(b"first", "10.77.0.100:51820").unwrap();
+    container.send_to(b"first", "10.77.0.100:2377").unwrap();
     assert_eq!(hears(&peer, DEADLINE).as_deref(), Some(&b"first"[..]));
-    peer.send_to(b"sealed", "10.77.0.1:51820").unwrap();
+    peer.send_to(b"sealed", "10.77.0.1:2377").unwrap();
     assert_eq!(hears(&tunnel, DEADLINE).as_deref(), Some(&b"sealed"[..]));
     assert_eq!(hears(&container, SILENCE), None);
 }

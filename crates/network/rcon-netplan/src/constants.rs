@@ -6,8 +6,8 @@ use rcon_types::MacAddr;
 
 /// UDP port of plain overlays unless set at init (RFC 7348 §8).
 pub const DEFAULT_DATA_PORT: u16 = 4789;
-/// UDP port of encrypted overlays unless set at init.
-pub const DEFAULT_ENCRYPTED_PORT: u16 = 51820;
+/// UDP port of encrypted overlays unless set at init. Not WireGuard's usual port, which VPN servers publish.
+pub const DEFAULT_ENCRYPTED_PORT: u16 = 2377;
 /// UDP port of VXLAN inside the tunnels; never seen on the underlay (RFC 7348 §8).
 pub const INNER_VXLAN_PORT: u16 = 4789;
 

@@ -33,7 +33,7 @@ use crate::config::Config;
 /// How often the disk is measured.
 const WRITES: usize = 25;
 /// The ports that other hosts reach this one at, if nobody chooses others.
-const PORTS: [(Protocol, u16); 3] = [(Protocol::Tcp, 2377), (Protocol::Udp, 4789), (Protocol::Udp, 51820)];
+const PORTS: [(Protocol, u16); 3] = [(Protocol::Tcp, 2377), (Protocol::Udp, 4789), (Protocol::Udp, 2377)];
 /// Where a Raspberry Pi's firmware reads the kernel's command line. The newest layout comes first, as an older path may remain unused.
 const CMDLINE_FILES: [&str; 3] = ["/boot/firmware/current/cmdline.txt", "/boot/firmware/cmdline.txt", "/boot/cmdline.txt"];
 

@@ -279,7 +279,7 @@ mod tests {
             ports: vec![
                 port(Protocol::Tcp, 2377, Holder::Process("`rcond` (process 7)".into())),
                 port(Protocol::Udp, 4789, Holder::Kernel),
-                port(Protocol::Udp, 51820, Holder::Nobody),
+                port(Protocol::Udp, 2377, Holder::Nobody),
             ],
             agent: true,
             clock: Some(true),

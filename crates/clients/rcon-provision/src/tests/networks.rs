@@ -70,7 +70,7 @@ fn only_hosts_that_the_others_reach_become_managers_and_relays() {
     let mut world = World::on(&["192.168.1.2/24", "172.31.0.5/20", "192.168.1.3/24"]);
     world.clone().probed("203").assert_refused("h2 cannot connect to h1 at 192.168.1.2:2377");
     world.hosts[1].dialled = "203.0.113.1".parse().ok();
-    world.hosts[1].system.firewalls.extend(Firewall::parse("ufw 1:3000/tcp 4789,51820/udp forwarding"));
+    world.hosts[1].system.firewalls.extend(Firewall::parse("ufw 1:3000/tcp 4789,2377/udp forwarding"));
     let mut world = world.probed("203");
     assert_eq!(world.stages()[1..], ["h2 create wait", "h1 worker wait, h3 worker wait"]);
     assert_eq!(world.advertised(), "h2 203.0.113.1");
@@ -133,16 +133,13 @@ fn the_traffic_test_names_paths_and_closed_ports_and_fails_without_a_path() {
     };
     let relayed = outcome(&world, Path::Relayed("h1".into()), Vec::new());
     assert_eq!(relayed.lines, ["Encrypted traffic is relayed by h1 between h1 and h2."]);
-    assert_eq!(
-        relayed.warnings,
-        ["2377/tcp (the control port) of h2 is closed to h1", "51820/udp (WireGuard) is closed between h1 and h2"]
-    );
+    assert_eq!(relayed.warnings, ["2377/tcp (the control port) of h2 is closed to h1", "2377/udp (WireGuard) is closed between h1 and h2"]);
     assert!(relayed.failure.is_none());
     world.node("h2").is_behind_nat = true;
     assert!(outcome(&world, Path::Direct, Vec::new()).warnings.is_empty());
     let cut_off = outcome(&world, Path::None(String::new()), vec![RelayLink { host: 1, relay: "h1".into(), has_tcp: false }]);
     let causes = cut_off.failure.unwrap().causes;
-    assert_eq!(causes.iter().map(|cause| &cause[..9]).collect::<Vec<_>>(), ["51820/udp", "51821/tcp", "51821/udp"]);
+    assert_eq!(causes.iter().map(|cause| cause.split(' ').next().unwrap()).collect::<Vec<_>>(), ["2377/udp", "51821/tcp", "51821/udp"]);
 }
 
 #[test]

@@ -83,10 +83,12 @@ mod tests {
     fn a_service_cannot_publish_a_port_of_the_cluster_in_either_mode() {
         let state = Fixture::new().state;
         for mode in [v1::PublishMode::Ingress, v1::PublishMode::Host] {
-            for (port, protocol, other) in [(51820, "udp", "tcp"), (4789, "udp", "tcp"), (2377, "tcp", "udp")] {
+            for (port, protocol) in [(2377, "udp"), (4789, "udp"), (2377, "tcp")] {
                 let message = check_service(&state, &publishing(port, protocol, mode)).unwrap_err().message;
                 assert!(message.starts_with(&format!("--publish: the cluster uses port {port}/{protocol} for ")), "{message}");
-                assert_eq!(check_service(&state, &publishing(port, other, mode)), Ok(()));
+            }
+            for (port, protocol) in [(4789, "tcp"), (51820, "udp")] {
+                assert_eq!(check_service(&state, &publishing(port, protocol, mode)), Ok(()));
             }
         }
     }
@@ -94,10 +96,10 @@ mod tests {
     #[test]
     fn a_service_that_was_stored_with_a_port_of_the_cluster_can_be_changed() {
         let mut fixture = Fixture::new();
-        let stored = publishing(51820, "udp", v1::PublishMode::Host);
+        let stored = publishing(2377, "udp", v1::PublishMode::Host);
         fixture.create_service(stored.clone());
         assert!(warnings(&fixture.state, &stored).concat().ends_with("`rconctl swarm update --encrypted-port PORT`"));
-        assert!(warnings(&fixture.state, &publishing(51820, "tcp", v1::PublishMode::Host)).is_empty());
+        assert!(warnings(&fixture.state, &publishing(4789, "tcp", v1::PublishMode::Host)).is_empty());
         assert_eq!(check_service(&fixture.state, &v1::ServiceSpec { replicas: Some(0), ..stored }), Ok(()));
         assert!(check_service(&fixture.state, &publishing(4789, "udp", v1::PublishMode::Host)).is_err());
     }

@@ -101,7 +101,9 @@ fn judge_backend(path: &MeshPath<'_>, backend: &v1::MeshBackendFacts, checks: &m
             checks.fail("backend", "path", format!("{who} does not answer: {why}"), hint);
         }
         (_, why) => {
-            let open = format!("allow the port of encrypted networks (51820/udp by default) between {entry} and {other}");
+            let open = format!(
+                "allow the port of encrypted networks (2377/udp by default, 51820/udp in older clusters) between {entry} and {other}"
+            );
             let missing = backend.missing_path.as_ref().filter(|missing| missing.cause() != v1::missing_path::Cause::NoHandshake);
             let (code, why, hint) = missing.map_or(("path", why, open), |missing| ("no-path", &missing.reason, missing.hint.clone()));
             checks.fail("backend", code, format!("node {other} does not answer through the mesh: {why}"), hint);

@@ -141,7 +141,7 @@ mod tests {
             assert_eq!((tunnel.peers.len(), without_endpoint.collect::<Vec<_>>()), (3, managed.to_vec()));
             let paths = paths.unwrap();
             let advertised: Vec<String> = paths.peers.iter().map(|peer| peer.advertised.unwrap().to_string()).collect();
-            assert_eq!(advertised, managed.iter().map(|number| format!("192.0.2.{number}:51820")).collect::<Vec<_>>());
+            assert_eq!(advertised, managed.iter().map(|number| format!("192.0.2.{number}:2377")).collect::<Vec<_>>());
             assert_eq!(paths.relays[0].address.to_string(), "192.0.2.9:443");
         }
     }

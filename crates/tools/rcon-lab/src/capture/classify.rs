@@ -66,7 +66,7 @@ pub struct Classifier {
 
 impl Default for Ports {
     fn default() -> Self {
-        Self { control: 2377, encrypted: 51820 }
+        Self { control: 2377, encrypted: 2377 }
     }
 }
 
@@ -267,27 +267,27 @@ mod tests {
     fn icmp_may_carry_zeros_or_quote_wireguard_and_nothing_else() {
         let icmp = |kind: u8, rest: &[u8]| class(ipv4(1, &[&[kind, 0, 9, 9, 9, 9, 0, 0], rest].concat()));
         assert_eq!(icmp(8, &[0; 72]), Class::PathProbe);
-        assert_eq!(icmp(3, &udp(51820, &message(1, 148))[14..]), Class::NoWireGuard);
+        assert_eq!(icmp(3, &udp(2377, &message(1, 148))[14..]), Class::NoWireGuard);
         assert!(matches!([icmp(0, &[0, 0, 1]), icmp(3, &udp(4789, b"text")[14..])], [Class::Other(_), Class::Other(_)]));
     }
 
     #[test]
     fn wireguard_messages_have_the_lengths_of_their_types() {
         for (kind, length) in [(1, 148), (2, 92), (3, 64), (4, 32), (4, 1452)] {
-            assert_eq!(class(udp(51820, &message(kind, length))), Class::WireGuard(kind));
+            assert_eq!(class(udp(2377, &message(kind, length))), Class::WireGuard(kind));
         }
         for (kind, length) in [(1, 147), (2, 93), (3, 63), (4, 31), (5, 100), (0, 100)] {
-            assert!(matches!(class(udp(51820, &message(kind, length))), Class::Other(_)), "{kind} {length}");
+            assert!(matches!(class(udp(2377, &message(kind, length))), Class::Other(_)), "{kind} {length}");
         }
         assert!(matches!(class(udp(4789, &message(4, 100))), Class::Other(_)));
-        assert!(matches!(class(udp(51820, &[])), Class::Other(_)));
+        assert!(matches!(class(udp(2377, &[])), Class::Other(_)));
     }
 
     #[test]
     fn each_datagram_of_a_batch_is_looked_at() {
-        let mut good = frame(udp(51820, &[message(4, 96), message(4, 96), message(4, 48)].concat()));
+        let mut good = frame(udp(2377, &[message(4, 96), message(4, 96), message(4, 48)].concat()));
         good.segments = Some(SegmentSize::Udp(96));
-        let mut bad = frame(udp(51820, &[message(4, 96), vec![0x45; 96]].concat()));
+        let mut bad = frame(udp(2377, &[message(4, 96), vec![0x45; 96]].concat()));
         bad.segments = Some(SegmentSize::Udp(96));
         let mut classifier = Classifier::new(Ports::default());
         assert_eq!(classifier.classify(&good), Class::WireGuard(4));
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn frames_cut_short_anywhere_are_named_and_nothing_panics() {
-        for whole in [tcp(2377, 1, 0x10, b"x"), udp(51820, &message(4, 40)), ipv6(0, &[58, 0, 5, 2, 0, 0, 1, 0, 143, 0])] {
+        for whole in [tcp(2377, 1, 0x10, b"x"), udp(2377, &message(4, 40)), ipv6(0, &[58, 0, 5, 2, 0, 0, 1, 0, 143, 0])] {
             for length in 0..whole.len() {
                 class(whole[..length].to_vec());
             }
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_fragment_is_not_judged_by_what_it_seems_to_carry() {
-        let mut bytes = udp(51820, &message(4, 64));
+        let mut bytes = udp(2377, &message(4, 64));
         bytes[20] = 0x20;
         assert!(matches!(class(bytes), Class::Other(_)));
     }

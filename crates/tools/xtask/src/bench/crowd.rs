@@ -43,7 +43,7 @@ fn fill(tables: &mut Value) -> Option<()> {
         // Nobody is there: a handshake every few seconds goes nowhere, as to nodes that are down.
         peers.push(json!({
             "node": node, "public_key": format!("{:0>64x}", number + 2),
-            "endpoint": format!("10.99.0.{}:51820", 100 + number), "vtep": format!("100.111.0.{number}"),
+            "endpoint": format!("10.99.0.{}:2377", 100 + number), "vtep": format!("100.111.0.{number}"),
         }));
     }
     let networks = tables["networks"].as_array_mut()?;

@@ -11,7 +11,7 @@ use super::story::Story;
 /// From the first command until now.
 pub const NOTHING_IN_CLEAR: &[Step] = &[Step {
     title: "nothing in clear text on the fabric",
-    about: "Every frame between the hosts was captured from the start. Each must be ARP, ND or MLD, a TLS record on 2377/tcp, or a WireGuard message on 51820/udp; the page's text must be in none.",
+    about: "Every frame between the hosts was captured from the start. Each must be ARP, ND or MLD, a TLS record on 2377/tcp, or a WireGuard message on 2377/udp; the page's text must be in none.",
     run: prove,
 }];
 

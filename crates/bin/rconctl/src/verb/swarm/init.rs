@@ -35,7 +35,7 @@ pub struct Args {
     #[arg(long, default_value_t = 4789, value_parser = clap::value_parser!(u16).range(1024..))]
     data_path_port: u16,
     /// UDP port of encrypted overlay networks (WireGuard)
-    #[arg(long, default_value_t = 51820, value_parser = clap::value_parser!(u16).range(1024..))]
+    #[arg(long, default_value_t = 2377, value_parser = clap::value_parser!(u16).range(1024..))]
     encrypted_port: u16,
     /// UDP and TCP port of the relays for nodes behind NAT; if it is set, workers can also join there (default 51821)
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]

@@ -16,7 +16,7 @@ use crate::bench::site::Site;
 const PORT: u16 = 4242;
 /// Without this rule, our nodes find a direct path to each other through nebula's interface.
 const KEEP_OURS_OUT: &str =
-    "table ip bench { chain input { type filter hook input priority 0; iifname \"nebula1\" udp dport 51820 drop; }; }";
+    "table ip bench { chain input { type filter hook input priority 0; iifname \"nebula1\" udp dport 2377 drop; }; }";
 /// A started nebula, until it has a tunnel to a lighthouse.
 const READY: Duration = Duration::from_secs(30);
 
