@@ -68,7 +68,8 @@ export function hue(key) {
 /** @param {Service} service @param {Index} cluster */
 export function replicas(service, cluster) {
   const known = (/** @type {number} */ number) => (cluster.outdated ? UNKNOWN : number);
-  return service.job ? `${known(service.completed)}/${service.completions} done` : `${known(service.running)}/${service.desired}`;
+  const finishes = service.job || (service.completed > 0 && service.desired === 0);
+  return finishes ? `${known(service.completed)}/${service.completions} done` : `${known(service.running)}/${service.desired}`;
 }
 
 /** @param {Service} service */

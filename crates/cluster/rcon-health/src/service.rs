@@ -33,7 +33,7 @@ pub struct Service {
     pub desired: u64,
     pub running: u64,
     pub up_to_date: u64,
-    /// Of a job's current run: the completions so far, and those that it needs.
+    /// Of a job's current run, or a service whose tasks have finished: the completions so far, and those that it needs.
     pub completed: u64,
     pub completions: u64,
     /// Slots whose restart policy allows no further attempt.

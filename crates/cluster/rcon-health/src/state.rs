@@ -96,7 +96,7 @@ fn decide(service: &Service, worst: Option<&Problem>, routes: &[&Route]) -> (&'s
         _ if service.desired > 0 && is_up && all_routes_are("serving") => ("running", "good"),
         _ if service.desired > 0 => ("starting", "info"),
         _ if service.schedule.is_some() => ("scheduled", "plain"),
-        _ if service.job && service.completed > 0 => ("complete", "plain"),
+        _ if service.completed > 0 => ("complete", "plain"),
         _ => ("no tasks", "plain"),
     }
 }

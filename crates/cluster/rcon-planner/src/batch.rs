@@ -6,13 +6,14 @@ use rcon_proto::{
     v1::{self, TaskState, op::Op},
 };
 use rcon_rules::task_template;
-use rcon_state::State;
+use rcon_state::{Slot, State};
 use rcon_types::{NodeId, TaskId};
 
-use crate::{scheduler::Tables, volumes};
+use crate::{scheduler::Tables, sidecars::Primaries, volumes};
 
 pub(crate) struct Batch<'a> {
     pub state: &'a State,
+    pub primaries: Primaries<'a>,
     pub tables: &'a mut Tables,
     pub new_id: &'a mut dyn FnMut() -> TaskId,
     pub ops: Vec<CompactOp>,
@@ -61,12 +62,14 @@ impl Batch<'_> {
     }
 
     pub fn assign(&mut self, id: TaskId, node: NodeId) {
-        let (mut volumes, mut hostname) = (None, String::new());
+        let (mut volumes, mut hostname, mut primary_task_ids) = (None, String::new(), Vec::new());
         if let Some(task) = self.tables.pending(id) {
             volumes = volumes::planned(self.state, task, node);
             let (taken, mut devices) = (self.tables.reserved_devices(node), Vec::new());
             if let Some((template, node)) = self.state.template_of(task).zip(self.state.node(node)) {
                 hostname = task_template::hostname(template, task, node);
+                let primaries = self.primaries.tasks(template, Slot::of(task)).unwrap_or_default();
+                primary_task_ids.extend(primaries.into_iter().map(|(id, _)| id_bytes(id)));
                 // The state makes the same choice when it applies the assignment.
                 let asked = template.task.as_ref().zip(node.description.as_ref());
                 devices = asked.and_then(|(spec, node)| devices::assign(spec, node, taken).ok()).unwrap_or_default();
@@ -74,7 +77,8 @@ impl Batch<'_> {
             let status = Some(v1::TaskStatus { state: TaskState::Assigned.into(), ..v1::TaskStatus::default() });
             self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, devices, ..task.clone() });
         }
-        self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node), volumes, hostname }));
+        let assign = v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node), volumes, hostname, primary_task_ids };
+        self.ops.push(CompactOp::AssignTask(assign));
     }
 
     pub fn set_status(&mut self, service: &v1::Service, status: v1::ServiceStatus) {

@@ -19,12 +19,14 @@ pub(crate) fn count_tasks(state: &State, service: &v1::Service, waiting_reason: 
     view.deferred_slots = count(|slot| slot.deferred);
     let occupied = count(|slot| slot.occupied);
     let wanted = if context.spec.mode().is_global() { occupied } else { context.replicas() };
+    view.completed_tasks = count(|slot| slot.completed);
     if !context.spec.mode().is_job() {
-        view.desired_tasks = wanted;
-        view.converged = [occupied, view.up_to_date_tasks, view.running_tasks] == [wanted; 3] && !context.is_rebalancing();
+        view.total_completions = if view.completed_tasks > 0 { wanted } else { 0 };
+        view.desired_tasks = wanted.saturating_sub(view.completed_tasks);
+        let all_run = [view.up_to_date_tasks, view.running_tasks] == [view.desired_tasks; 2];
+        view.converged = occupied == wanted && all_run && !context.is_rebalancing();
         return view;
     }
-    view.completed_tasks = count(|slot| slot.completed);
     view.total_completions = wanted;
     if context.job_is_running() {
         view.desired_tasks = wanted.saturating_sub(view.completed_tasks + view.exhausted_slots).min(context.concurrency());

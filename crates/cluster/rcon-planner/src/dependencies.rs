@@ -10,6 +10,7 @@ use crate::{
     counts::count_tasks,
     first_start::{awaited, current_tasks},
     orchestrator::{is_on_down_node, is_withdrawn_by_node},
+    sidecars,
     spec::is_current,
 };
 
@@ -73,11 +74,16 @@ fn unmet(state: &State, dependency: &v1::ServiceDependency) -> Option<&'static s
     let completed = state.tasks_of_service(id).filter(|(_, task)| task.state() == TaskState::Complete && is_same_work(task)).count() as u64;
     // The counts include such a task, unless its node is down.
     let is_unhealthy = |task: &v1::Task| is_withdrawn_by_node(task) && !is_on_down_node(state, task);
+    // Its port may be a sidecar's, which must not wait for that port, directly or through others.
+    let only_awaits_sidecars = || {
+        let healthy = tasks().filter(|task| (task.awaits_port() || task.is_serving()) && !is_on_down_node(state, task));
+        healthy.count() as u64 >= counts.desired_tasks.max(1) && sidecars::of_primary(state, &spec.name).next().is_some()
+    };
     let (is_met, goal) = match dependency.condition() {
         DependencyCondition::Started => (counts.converged || tasks().any(|task| has_started(spec, task)), "start"),
-        DependencyCondition::Healthy => (counts.converged && !tasks().any(is_unhealthy), "be healthy"),
+        DependencyCondition::Healthy => ((counts.converged && !tasks().any(is_unhealthy)) || only_awaits_sidecars(), "be healthy"),
         DependencyCondition::CompletedSuccessfully if spec.mode().is_job() => (counts.converged, "complete"),
-        DependencyCondition::CompletedSuccessfully => (completed >= counts.desired_tasks, "complete"),
+        DependencyCondition::CompletedSuccessfully => (completed >= counts.desired_tasks + counts.completed_tasks, "complete"),
     };
     (!is_met).then_some(goal)
 }

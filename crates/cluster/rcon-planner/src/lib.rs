@@ -21,6 +21,7 @@ mod platform;
 mod policy;
 pub mod protection;
 mod scheduler;
+pub mod sidecars;
 mod spec;
 mod status;
 mod timers;

@@ -11,6 +11,7 @@ use crate::{
     dependencies,
     orchestrator::{Clock, Context, Orchestrator},
     scheduler::{self, Tables},
+    sidecars::{self, Primaries},
     timers::Timers,
     volumes,
 };
@@ -93,6 +94,9 @@ struct Cache {
     versions: BTreeMap<ServiceId, u64>,
     /// The services to visit in the next plan.
     dirty: BTreeSet<ServiceId>,
+    /// The sidecars of each primary, and whether no service has changed since they were looked up.
+    sidecars: BTreeMap<ServiceId, BTreeSet<ServiceId>>,
+    knows_sidecars: bool,
     service_timers: Timers<ServiceId>,
     orphan_timers: Timers<NodeId>,
 }
@@ -146,6 +150,7 @@ impl Cache {
             return;
         }
         self.services.remove(&id);
+        self.knows_sidecars = false;
         self.tables.rankings.forget(id);
         self.versions.remove(&id);
         self.service_timers.set(id, None);
@@ -187,13 +192,31 @@ impl Cache {
         self.tables.queue.wake_all();
     }
 
+    /// The slots of a sidecar depend on the tasks of its primaries, and a primary is updated differently while it has sidecars.
+    fn follow_primaries(&mut self, state: &State) {
+        let mut affected: Vec<ServiceId> = self.dirty.iter().filter_map(|id| self.sidecars.get(id)).flatten().copied().collect();
+        if !std::mem::replace(&mut self.knows_sidecars, true) {
+            let earlier = std::mem::replace(&mut self.sidecars, sidecars::by_primary(state));
+            affected.extend(earlier.iter().chain(&self.sidecars).flat_map(|(primary, sidecars)| sidecars.iter().chain([primary])));
+        }
+        for id in affected {
+            if let Some(orchestrator) = self.services.get_mut(&id) {
+                *orchestrator = Orchestrator::default();
+                self.tables.rankings.forget(id);
+                self.dirty.insert(id);
+                self.tables.queue.wake_all();
+            }
+        }
+    }
+
     fn set_orphan_timer(&mut self, state: &State, id: NodeId, clock: Clock) {
         let down = state.node(id).filter(|node| node.state() == v1::NodeState::Down);
         self.orphan_timers.set(id, down.map(|node| clock.after_grace(node.state_changed_ms.saturating_add(ORPHAN_AFTER_MS))));
     }
 
     fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan<CompactOp> {
-        let mut batch = Batch { state, tables: &mut self.tables, new_id, ops: Vec::new() };
+        self.follow_primaries(state);
+        let mut batch = Batch { state, primaries: Primaries::new(state), tables: &mut self.tables, new_id, ops: Vec::new() };
         while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
             state.tasks_of_node(node).filter(|(_, task)| task.is_active()).for_each(|(_, task)| batch.push(orphan(task)));
         }

@@ -21,6 +21,7 @@ use rcon_types::{Failure, FailureKind, ServiceId};
 
 use self::exposure::{Table, exposures, overlap};
 pub use self::keep::{heirs, keep, keep_networks};
+use crate::sidecars::network_owner;
 
 /// The most names in the hint of one refusal.
 const MAX_NAMED: usize = 20;
@@ -56,9 +57,11 @@ pub fn check(before: &State, after: &State, changed: &[&str], unprotect: &[Strin
         if let Some(new) = new.filter(|_| !is_restored(name)) {
             named.extend(newly_unprotected(old.map(|old| &old.labels), &new.labels));
         }
-        if let Some((old, new)) = old.zip(new) {
-            losses.extend(service::lifted_lists(old, new));
-            losses.extend(service::left_networks((before, old), (after, new)));
+        // A sidecar has the protection of its primary, which answers for its own changes.
+        if let Some((old, new)) = old.zip(new).filter(|(old, new)| network_primary(old).is_none() || old.networks() != new.networks()) {
+            let (old, new) = (network_owner(before, old), network_owner(after, new));
+            losses.extend(service::lifted_lists(name, old, new));
+            losses.extend(service::left_networks(name, (before, old), (after, new)));
         }
         if routes(old) != routes(new) {
             rerouted.insert(name);
@@ -91,6 +94,10 @@ pub fn neighbours(state: &State, old: Option<&v1::ServiceSpec>, new: Option<&v1:
         routes(old).iter().chain(routes(new)).any(|own| (own.is_protected() || other.is_protected()) && overlap(own, other).is_some())
     };
     state.routes().filter(|(_, route)| meets(route)).map(|(id, _)| id).collect()
+}
+
+fn network_primary(spec: &v1::ServiceSpec) -> Option<&str> {
+    spec.task.as_ref()?.network_primary()
 }
 
 fn routes(spec: Option<&v1::ServiceSpec>) -> &[v1::Route] {

@@ -14,6 +14,7 @@ mod rankings;
 mod remedies;
 mod room;
 mod tables;
+mod ties;
 mod usage;
 
 use std::{cell::OnceCell, collections::BTreeSet};
@@ -25,13 +26,15 @@ pub(crate) use placer::Placer;
 use queue::Class;
 pub(crate) use queue::lacks_address;
 use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_state::Slot;
 use rcon_types::{NodeId, ServiceId, TaskId, TemplateId};
 pub(crate) use room::Room;
 pub(crate) use tables::Tables;
+use ties::Ties;
 
 use crate::{
     batch::Batch,
-    outdated,
+    outdated, sidecars,
     spec::Rollout,
     volumes::{self, Needs, NewClaims, Resolver, Sharing},
 };
@@ -47,7 +50,7 @@ pub(crate) fn schedule(
     let state = batch.state;
     let retry_addresses = batch.tables.queue.start_address_retry(now_ms);
     let mut new_claims = NewClaims::default();
-    let (sharing, mut held_until_ms) = (OnceCell::new(), BTreeSet::new());
+    let (sharing, ties, mut held_until_ms) = (OnceCell::new(), OnceCell::new(), BTreeSet::new());
     for id in batch.tables.queue.take_awake() {
         let Some(template) = state.template(id) else { continue };
         let Ok(service) = ServiceId::from_slice(&template.service_id) else { continue };
@@ -55,7 +58,8 @@ pub(crate) fn schedule(
             batch.tables.queue.wake(id);
             continue;
         }
-        let group = Group { id, template, now_ms, retry_addresses, state, sharing: &sharing, outdated: OnceCell::new() };
+        let ties = ties.get_or_init(|| Ties::new(state));
+        let group = Group { id, template, now_ms, retry_addresses, state, sharing: &sharing, ties, outdated: OnceCell::new() };
         let first = batch.ops.len();
         held_until_ms.extend(group.place(batch, &|node| tasks_on(service, node), &mut new_claims));
         order::group_by_node(state, template, &mut batch.ops[first..]);
@@ -66,6 +70,7 @@ pub(crate) fn schedule(
 struct Group<'a, 'plan> {
     state: &'a rcon_state::State,
     sharing: &'plan OnceCell<Sharing<'a>>,
+    ties: &'plan Ties<'a>,
     id: TemplateId,
     template: &'a v1::Template,
     now_ms: u64,
@@ -80,18 +85,27 @@ impl Group<'_, '_> {
         let (deploy_end, mut held_until_ms) = (OnceCell::new(), None);
         let deploy_ends_ms =
             || *deploy_end.get_or_init(|| volumes::deploy_ends_ms(self.state, self.template).filter(|end| *end > self.now_ms));
+        let (is_sidecar, is_primary) = (sidecars::is_sidecar(self.template), self.ties.is_primary(self.template));
         let may_be_bound = self.template.mode().is_global() || volumes::has_named_volumes(self.template);
         let mut resolver = Resolver::new(batch.state, self.template);
         let mut placer: Option<Placer<'_>> = None;
         let mut cursor = batch.tables.queue.cursor(self.id, self.retry_addresses);
         while let Some((class, id)) = batch.tables.queue.next(&mut cursor) {
             let Some(task) = batch.tables.pending(id).cloned() else { continue };
-            let node = match binding::of(&mut resolver, &task) {
+            let binding = match binding::of(&mut resolver, &task) {
+                Binding::Free | Binding::Node(_) if is_sidecar => Binding::Volumes(Needs::default()),
+                Binding::Free if is_primary => Binding::Volumes(Needs::default()),
+                binding => binding,
+            };
+            let node = match binding {
                 Binding::Blocked(_) => None,
                 Binding::Node(node) => self.place_in_slot(batch, &task, Some(node), &Needs::default()),
                 Binding::Volumes(needs) if new_claims.outdate(&self.template.service_name, &needs) => {
                     batch.tables.queue.wake(self.id);
                     break;
+                }
+                Binding::Volumes(needs) if is_sidecar => {
+                    self.place_sidecar(batch, &task, &needs).inspect(|_| new_claims.add(&self.template.service_name, &needs))
                 }
                 Binding::Volumes(needs) if needs.decides_for_others() && deploy_ends_ms().is_some() => {
                     batch.tables.queue.wake(self.id);
@@ -130,6 +144,7 @@ impl Group<'_, '_> {
             };
             if let Some(node) = node {
                 batch.assign(id, node);
+                self.ties.note_assignment(&task);
                 // A pinned task must count in the ranking, even if no task has needed one yet.
                 if may_be_bound && !self.template.mode().is_global() && placer.is_none() {
                     placer = Some(Placer::resume(batch, self.template, tasks_on, self.now_ms));
@@ -144,6 +159,23 @@ impl Group<'_, '_> {
             placer.keep(self.id, batch.tables);
         }
         held_until_ms
+    }
+
+    /// The node of a sidecar's primaries. If it cannot run there, but on another node together with them, one of them is stopped.
+    fn place_sidecar(&self, batch: &mut Batch<'_>, task: &v1::Task, needs: &Needs) -> Option<NodeId> {
+        let primaries = batch.primaries.tasks(self.template, Slot::of(task)).ok()?;
+        if primaries.iter().any(|(id, primary)| primary.is_active() && !batch.tables.is_meant_to_run(*id)) {
+            return None;
+        }
+        let beside = batch.primaries.node(self.template, Slot::of(task));
+        let node = beside.and_then(|node| self.place_in_slot(batch, task, Some(node), needs));
+        if node.is_none()
+            && task.slot > 0
+            && let Some(primary) = self.ties.task_to_move(batch.tables, (self.template, task.slot))
+        {
+            batch.set_desired_state(primary, TaskState::Shutdown);
+        }
+        node
     }
 
     /// The outdated nodes that may take a replacement. The ranking has none of them open.
@@ -165,10 +197,15 @@ impl Group<'_, '_> {
         nodes.iter().filter_map(with_room).min().map(|(_, id)| id)
     }
 
-    /// The nodes on which the slots that share volumes with this one can run too; empty if they do not matter. `None` if this plan has
-    /// placed one of them, which only the next plan's state shows.
+    /// The nodes on which its sidecars and the slots that share volumes with it can run too; empty if they do not matter. `None` if this
+    /// plan has placed one of them, which only the next plan's state shows.
     fn nodes_for_sharers(&self, tables: &Tables, slot: u64, needs: &Needs, new_claims: &NewClaims) -> Option<BTreeSet<NodeId>> {
         let first = (self.template, slot);
+        if (needs.decides_for_others() || self.ties.is_primary(self.template))
+            && let Some(group) = self.ties.group(first)
+        {
+            return self.ties.nodes(tables, &group, needs);
+        }
         let group = needs.decides_for_others().then(|| self.sharing.get_or_init(|| Sharing::new(self.state)).group(first));
         match group.filter(|(others, _)| !others.is_empty()) {
             None => Some(BTreeSet::new()),

@@ -1,6 +1,6 @@
 //! Jobs and one-off services run again only when their tasks change.
 
-use rcon_proto::v1::{Availability, FailureAction, RestartCondition, UpdateState};
+use rcon_proto::v1::{self, Availability, FailureAction, RestartCondition, UpdateState};
 
 use crate::harness::{Cluster, specs::*};
 
@@ -72,5 +72,34 @@ fn an_exit_with_0_fails_an_update_only_in_place_of_a_running_task() {
             let expected = if succeeds { (UpdateState::Completed, 1) } else { (UpdateState::RollbackCompleted, 2) };
             assert_eq!((cluster.update_state(), starts), expected, "{condition:?}, {old} to {new}: {events:?}");
         }
+    }
+}
+
+#[test]
+fn a_service_whose_tasks_have_exited_with_0_has_converged_unless_it_has_a_route() {
+    let once = web(2).image("batch").restart(|policy| policy.set_condition(RestartCondition::OnFailure));
+    let counts = |cluster: &Cluster| {
+        let view = cluster.view();
+        (view.converged, view.desired_tasks, view.completed_tasks, view.exhausted_slots)
+    };
+    let mut cluster = Cluster::running(2, once.clone());
+    assert_eq!(counts(&cluster), (true, 0, 2, 0));
+    cluster.disconnect(1);
+    assert!(cluster.run(30).is_empty());
+    assert_eq!(counts(&cluster), (true, 0, 2, 0));
+
+    let route = v1::Route { host: "example.com".into(), path: "/".into(), port: 80, ..Default::default() };
+    assert_eq!(counts(&Cluster::running(2, once.with(|spec| spec.routes.push(route)))), (false, 2, 0, 2));
+}
+
+#[test]
+fn the_update_that_repairs_a_failing_one_shot_succeeds() {
+    for seconds in [0, 4] {
+        let spec = |image| web(1).image(image).restart(|policy| policy.set_condition(RestartCondition::OnFailure));
+        let mut cluster = Cluster::running(1, spec("crash"));
+        cluster.run(seconds);
+        cluster.update(spec("batch"));
+        cluster.run(30);
+        assert_eq!((cluster.update_state(), cluster.view().converged), (UpdateState::Completed, true), "after {seconds} s");
     }
 }

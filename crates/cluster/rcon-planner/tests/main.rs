@@ -16,6 +16,7 @@ mod restarts;
 mod rollback_target;
 mod scaling;
 mod scheduling;
+mod sidecars;
 mod simulation;
 mod update_progress;
 mod updates;

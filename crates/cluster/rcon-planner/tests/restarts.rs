@@ -21,7 +21,8 @@ fn the_condition_decides_which_exits_restart() {
         let mut cluster = Cluster::running(1, web(1).restart(|policy| policy.set_condition(condition)));
         cluster.exit(1, code);
         assert_eq!(cluster.run(20).len(), usize::from(restarts), "{condition:?}, exit {code}");
-        assert_eq!(cluster.view().exhausted_slots, u64::from(!restarts));
+        let view = cluster.view();
+        assert_eq!([view.exhausted_slots, view.completed_tasks], [code != 0, code == 0].map(|counts| u64::from(counts && !restarts)));
         assert_eq!(cluster.tasks()[0].desired_state(), TaskState::Shutdown);
     }
 }

@@ -1,4 +1,5 @@
-//! Docker's `ContainerSpec`. `Privileged`, `SecurityOpt`, `ShmSize` and `Devices` are additions, named as in a container's `HostConfig`.
+//! Docker's `ContainerSpec`. `Privileged`, `SecurityOpt`, `ShmSize`, `Devices`, the namespaces and the like are additions, named as for a
+//! container.
 
 use rcon_proto::v1::{self, mount::Source};
 use rcon_rules::{container::names::split_host, text::ip_text};
@@ -47,6 +48,22 @@ pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]
     object["SecurityOpt"] = security_options(&security).into();
     object["ShmSize"] = security.shm_size_bytes().into();
     object["Devices"] = security.devices.iter().map(device).collect();
+    let umask = security.umask.map(|umask| format!("{umask:04o}")).unwrap_or_default();
+    let texts = [
+        ("Domainname", &container.domainname),
+        ("PidMode", &security.pid),
+        ("IpcMode", &security.ipc),
+        ("UTSMode", &security.uts),
+        ("UsernsMode", &security.userns),
+        ("CgroupnsMode", &security.cgroupns),
+        ("CgroupParent", &security.cgroup_parent),
+        ("Runtime", &security.runtime),
+        ("Umask", &umask),
+    ];
+    texts.into_iter().filter(|(_, text)| !text.is_empty()).for_each(|(key, text)| object[key] = text.as_str().into());
+    if !container.volumes_from.is_empty() {
+        object["VolumesFrom"] = json!(container.volumes_from);
+    }
     if !security.device_requests.is_empty() {
         object["DeviceRequests"] = crate::container::device_requests::objects(&security.device_requests);
     }

@@ -28,6 +28,9 @@ pub fn pretty(view: &v1::ServiceView, now_ms: u64) -> String {
     page.section("UpdateConfig:", |page| page.update_config(&spec["UpdateConfig"], " Update order:      "));
     page.section("RollbackConfig:", |page| page.update_config(&spec["RollbackConfig"], " Rollback order:    "));
     page.container(&task["ContainerSpec"]);
+    for key in ["PostStart", "PreStop"] {
+        page.section(&format!("{key}:"), |page| items(&task[key]).for_each(|hook| page.line(" ", &hook["Command"])));
+    }
     page.section("Log Driver:", |page| {
         page.optional(" Name:\t\t", &task["LogDriver"]["Name"]);
         page.section(" LogOpts:", |page| page.pairs("  ", &task["LogDriver"]["Options"], ":       "));
@@ -148,6 +151,9 @@ impl Page {
         }
         self.line(" Init:\t\t", &container["Init"]);
         self.optional(" User: ", &container["User"]);
+        for key in ["PidMode", "IpcMode", "VolumesFrom", "Umask"] {
+            self.optional(&format!(" {key}:\t"), &container[key]);
+        }
         self.optional(" Privileged:\t", &container["Privileged"]);
         self.optional(" Devices:\t", &items(&container["Devices"]).map(|device| device["PathOnHost"].clone()).collect());
         self.optional(" CDI Devices:\t", &items(&container["DeviceRequests"]).map(|request| request["DeviceIDs"].clone()).collect());

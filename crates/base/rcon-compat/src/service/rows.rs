@@ -21,7 +21,7 @@ pub fn service_row(view: &v1::ServiceView, no_trunc: bool) -> Value {
     let spec = service.spec.unwrap_or_default();
     let task = spec.task.clone().unwrap_or_default();
     let mut replicas = format!("{}/{}", view.running_tasks, view.desired_tasks);
-    if spec.mode().is_job() {
+    if spec.mode().is_job() || view.completed_tasks > 0 {
         replicas += &format!(" ({}/{} completed)", view.completed_tasks, view.total_completions);
     } else if let Some(limit @ 1..) = task.placement.map(|placement| placement.max_replicas_per_node) {
         replicas += &format!(" (max {limit} per node)");

@@ -2,13 +2,18 @@
 //!
 //! Docker omits empty values from its JSON, yet its templates can read them; here they are present, so that both uses work.
 //! `Schedule`, `RescheduleAfter`, `StopDrain`, `DrainRequests`, `Deadline`, `Routes`, `NetworkPolicy`, `DeviceRequests`,
-//! `JobDeadline`, `RestrictApiSocket` and a port's `HostIP` are additions.
+//! `JobDeadline`, `RestrictApiSocket`, `OriginNodeID`, `Seeds`, `PostStart`, `PreStop`, fixed addresses and a port's `HostIP` are
+//! additions.
 
 use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_RESTART_DELAY_MS, DEFAULT_UPDATE_DEADLINE_MS},
     v1,
 };
-use rcon_rules::{service::words, text::ip_text};
+use rcon_rules::{
+    service::words,
+    text::{id_text, ip_text, mac_text},
+};
+use rcon_types::id::NodeKind;
 use serde_json::{Value, json};
 
 use super::container_spec;
@@ -38,6 +43,9 @@ pub fn service_spec(spec: &v1::ServiceSpec) -> Value {
     if let Some(deadline_ms) = spec.job_deadline_ms {
         object["JobDeadline"] = json!(nanos(deadline_ms));
     }
+    if !spec.origin_node_id.is_empty() {
+        object["OriginNodeID"] = id_text::<NodeKind>(&spec.origin_node_id).into();
+    }
     for dependency in &spec.depends_on {
         let condition = dependency.condition().as_str_name().replace("DEPENDENCY_CONDITION", "service").to_lowercase();
         object["DependsOn"][&dependency.service] = json!({"Condition": condition, "Required": !dependency.optional});
@@ -61,7 +69,6 @@ pub fn task_spec(task: &v1::TaskSpec) -> Value {
     let container = task.container.clone().unwrap_or_default();
     let limits = container.resources.clone().unwrap_or_default();
     let restart = task.restart.unwrap_or_default();
-    let network = |network: &v1::NetworkAttachment| json!({"Target": network.network, "Aliases": network.aliases});
     let mut container_spec = container_spec::object(&container, &task.entrypoint_args);
     container_spec["Secrets"] = reference::objects(v1::SecretKind::Secret, &task.secrets);
     container_spec["Configs"] = reference::objects(v1::SecretKind::Config, &task.secrets);
@@ -87,6 +94,12 @@ pub fn task_spec(task: &v1::TaskSpec) -> Value {
         if is_set {
             object[key] = true.into();
         }
+    }
+    for seed in &task.seeds {
+        object["Seeds"][&seed.target] = json!({"Image": seed.image, "Digest": seed.digest});
+    }
+    for (key, hooks) in [("PostStart", &task.post_start), ("PreStop", &task.pre_stop)].into_iter().filter(|(_, hooks)| !hooks.is_empty()) {
+        object[key] = hooks.iter().map(hook).collect();
     }
     if let Some(log) = container.log.as_ref().filter(|log| !log.driver.is_empty()) {
         let mut options = log_config(log)["Config"].take();
@@ -134,6 +147,18 @@ pub fn ports(ports: &[v1::ServicePort]) -> Value {
 
 pub const fn nanos(ms: u64) -> u64 {
     ms.saturating_mul(1_000_000)
+}
+
+fn hook(hook: &v1::Hook) -> Value {
+    json!({"Command": hook.command, "User": hook.user, "Dir": hook.workdir, "Env": hook.env, "Privileged": hook.privileged})
+}
+
+fn network(network: &v1::NetworkAttachment) -> Value {
+    let mut object = json!({"Target": network.network, "Aliases": network.aliases});
+    let addresses =
+        [("IPv4Address", ip_text(&network.ipv4)), ("IPv6Address", ip_text(&network.ipv6)), ("MacAddress", mac_text(&network.mac))];
+    addresses.into_iter().filter(|(_, text)| !text.is_empty()).for_each(|(key, text)| object[key] = text.into());
+    object
 }
 
 fn placement(placement: &v1::Placement) -> Value {

@@ -28,8 +28,9 @@ pub(super) fn keep_own_fields(new: &mut v1::ServiceSpec, shown: v1::ServiceSpec,
         required_volumes,
         has_built_image,
         job_deadline_ms,
+        origin_node_id,
     } = stored;
-    (new.has_built_image, new.job_deadline_ms) = (has_built_image, job_deadline_ms);
+    (new.has_built_image, new.job_deadline_ms, new.origin_node_id) = (has_built_image, job_deadline_ms, origin_node_id);
     // A volume that is no longer external gets the label of its stack.
     let unlabelled = new.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(|(_, volume)| volume.labels.is_empty());
     new.required_volumes.extend(unlabelled.map(|(_, volume)| volume.name.clone()).filter(|name| required_volumes.contains(name)));
@@ -95,7 +96,11 @@ fn keep_in_task(new: &mut v1::TaskSpec, shown: v1::TaskSpec, stored: v1::TaskSpe
         placement,
         secrets,
         container,
+        seeds,
+        post_start,
+        pre_stop,
     } = stored;
+    (new.seeds, new.post_start, new.pre_stop) = (seeds, post_start, pre_stop);
     (new.stop_drain_ms, new.drains_requests) = (stop_drain_ms, drains_requests);
     let v1::Resources { nano_cpus: _, memory_bytes: _, generic: _, devices } = reservations.unwrap_or_default();
     if !devices.is_empty() {
@@ -117,7 +122,6 @@ fn keep_in_container(new: &mut v1::CreateContainerRequest, shown: v1::CreateCont
         entrypoint: _,
         command: _,
         env: _,
-        networks: _,
         hostname: _,
         user: _,
         workdir: _,
@@ -130,11 +134,12 @@ fn keep_in_container(new: &mut v1::CreateContainerRequest, shown: v1::CreateCont
         name: _,
         auto_remove: _,
         restart: _,
-        volumes_from: _,
         publications: _,
         publish_all: _,
         policy: _,
         // The format lacks these, or loses details of them.
+        networks,
+        volumes_from,
         stdin_once,
         platform,
         storage_bytes,
@@ -149,6 +154,8 @@ fn keep_in_container(new: &mut v1::CreateContainerRequest, shown: v1::CreateCont
         resources,
         security,
     } = stored;
+    keep_in_networks(&mut new.networks, networks);
+    new.volumes_from = volumes_from;
     (new.stdin_once, new.platform, new.storage_bytes) = (stdin_once, platform, storage_bytes);
     (new.exposed_ports, new.domainname, new.declared_options) = (exposed_ports, domainname, declared_options);
     keep(&mut new.stop_timeout_s, &shown.stop_timeout_s, stop_timeout_s);
@@ -162,6 +169,17 @@ fn keep_in_container(new: &mut v1::CreateContainerRequest, shown: v1::CreateCont
     }
     keep_in_limits(new.resources.get_or_insert_default(), &shown.resources.unwrap_or_default(), resources.unwrap_or_default());
     keep_in_security(new.security.get_or_insert_default(), &shown.security.unwrap_or_default(), security.unwrap_or_default());
+}
+
+/// A sidecar leaves the network of its primary only for another that the client names, never for the default one.
+fn keep_in_networks(new: &mut Vec<v1::NetworkAttachment>, stored: Vec<v1::NetworkAttachment>) {
+    for old in stored {
+        if new.is_empty() && old.network.starts_with(rcon_proto::sidecars::PREFIX) {
+            new.push(old);
+        } else if let Some(same) = new.iter_mut().find(|attachment| attachment.network == old.network) {
+            (same.ipv4, same.ipv6, same.mac) = (old.ipv4, old.ipv6, old.mac);
+        }
+    }
 }
 
 fn keep_in_limits(new: &mut v1::ResourceLimits, shown: &v1::ResourceLimits, stored: v1::ResourceLimits) {
@@ -217,8 +235,9 @@ fn keep_in_security(new: &mut v1::Security, shown: &v1::Security, stored: v1::Se
         annotations,
         runtime,
         device_requests,
+        umask,
     } = stored;
-    new.device_requests = device_requests;
+    (new.device_requests, new.umask) = (device_requests, umask);
     keep(&mut new.oom_score_adj, &shown.oom_score_adj, oom_score_adj);
     keep(&mut new.seccomp, &shown.seccomp, seccomp);
     keep(&mut new.apparmor, &shown.apparmor, apparmor);

@@ -120,7 +120,7 @@ fn settle<T: Copy>(field: &str, word: &mut String, values: &[T], name: fn(T) -> 
 
 /// The id of the overlay with an id, a name, or an unambiguous prefix of an id.
 fn network_id(reference: &str, networks: &[v1::Network]) -> Result<String, Failure> {
-    if ["host", "none", "bridge"].contains(&reference) {
+    if ["host", "none", "bridge"].contains(&reference) || reference.starts_with(rcon_proto::sidecars::PREFIX) {
         return Ok(reference.to_owned());
     }
     let id = |network: &v1::Network| id_text::<NetworkKind>(&network.id);

@@ -73,12 +73,17 @@ fn own() -> v1::ServiceSpec {
     spec.endpoint.as_mut().unwrap().ports[0].address = vec![127, 0, 0, 1].into();
     let task = spec.task.as_mut().unwrap();
     (task.stop_drain_ms, task.secrets[0].data_version, task.restart.as_mut().unwrap().delay_ms) = (3, 4, None);
+    task.post_start.push(v1::Hook { command: vec!["true".to_owned()], ..Default::default() });
+    task.seeds.push(v1::VolumeSeed { target: "/data".to_owned(), ..Default::default() });
     task.placement.as_mut().unwrap().platforms = vec!["linux/arm/v7".to_owned()];
     let container = task.container.as_mut().unwrap();
     container.stop_timeout_s = None;
+    container.volumes_from.push("service:files:ro".to_owned());
+    container.networks[0].ipv4 = vec![10, 0, 0, 9].into();
     let tmpfs = Source::Tmpfs(v1::TmpfsMount { options: vec!["exec".to_owned()] });
     container.mounts.push(v1::Mount { target: "/tmp".to_owned(), read_only: false, source: Some(tmpfs) });
     let security = container.security.as_mut().unwrap();
+    (security.umask, security.pid) = (Some(0o27), "service:db".to_owned());
     (security.privileged, security.shm_size_bytes, security.apparmor) = (true, Some(1 << 20), "strict".to_owned());
     spec
 }
@@ -240,4 +245,16 @@ fn routes_are_shown_and_accepted_as_a_label() {
     assert_eq!(updated(&shown).unwrap().routes, routes);
     shown["Labels"] = json!({"rcon.routes": ""});
     assert_eq!(updated(&shown).unwrap().routes, []);
+}
+
+#[test]
+fn a_sidecar_keeps_the_network_of_its_primary_also_if_the_client_sends_none() {
+    let mut stored = own();
+    let attachment = v1::NetworkAttachment { network: "service:vpn".to_owned(), ..Default::default() };
+    stored.task.as_mut().unwrap().container.as_mut().unwrap().networks = vec![attachment];
+    let mut without = inspect(&stored, false);
+    without["TaskTemplate"]["Networks"] = json!([]);
+    for body in [inspect(&stored, false), without] {
+        assert_eq!(request(body).update(&stored, &networks(), 50).unwrap().spec.networks(), stored.networks());
+    }
 }

@@ -15,7 +15,8 @@ function row(service, props) {
   const state = serviceState(service, props);
   const loads = (cluster.tasksOfService.get(service.id) ?? []).map((task) => usage.containers[task.container]);
   const next = nextRun(service, cluster);
-  const share = service.job ? service.completed / service.completions : service.running / service.desired;
+  const finishes = service.job || service.state.word === "complete";
+  const share = finishes ? service.completed / service.completions : service.running / service.desired;
   return h(
     "tr",
     { key: service.id },

@@ -78,7 +78,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
     let slots = || tasks.chunk_by(|a, b| a.name == b.name);
     let loops: Vec<(&Task, &Task)> = slots()
         .filter_map(|slot| crash_loop(slot, down, now_ms))
-        .filter(|(_, ended)| service.desired > 0 && (ended.has_failed() || !service.job))
+        .filter(|(_, ended)| service.desired > 0 && (ended.has_failed() || (!service.job && service.completed == 0)))
         .collect();
     // The moments in which a crashing task runs do not make its service any better.
     let running_briefly = loops.iter().filter(|(newest, _)| newest.state == "running").count() as u64;

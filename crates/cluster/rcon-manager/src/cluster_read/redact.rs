@@ -109,6 +109,7 @@ fn service_spec(spec: &mut v1::ServiceSpec) {
         policy: _,
         has_built_image: _,
         job_deadline_ms: _,
+        origin_node_id: _,
     } = spec;
     docker_spec.clear();
     task.iter_mut().for_each(task_spec);
@@ -162,6 +163,7 @@ fn task(task: &mut v1::Task) {
         pinned_slot: _,
         volumes: _,
         devices: _,
+        primary_task_ids: _,
     } = task;
     status.iter_mut().for_each(task_status);
 }
@@ -179,6 +181,7 @@ fn task_status(status: &mut v1::TaskStatus) {
         withdrawn: _,
         listening: _,
         awaits_port: _,
+        anonymous_volumes: _,
     } = status;
     error.clear();
     hint.clear();
@@ -214,7 +217,14 @@ fn task_spec(spec: &mut v1::TaskSpec) {
         drains_requests: _,
         restricts_api_socket: _,
         secrets: _,
+        seeds: _,
+        post_start,
+        pre_stop,
     } = spec;
+    for v1::Hook { command, env, user: _, workdir: _, privileged: _ } in post_start.iter_mut().chain(pre_stop) {
+        command.clear();
+        env.clear();
+    }
     reservations.iter_mut().flat_map(|reserved| &mut reserved.devices).for_each(|request| request.options.clear());
     entrypoint_args.clear();
     container.iter_mut().for_each(self::container);
@@ -318,6 +328,7 @@ fn security(security: &mut v1::Security) {
         cgroupns: _,
         runtime: _,
         applied_apparmor: _,
+        umask: _,
         device_requests,
     } = security;
     device_requests.iter_mut().for_each(|request| request.options.clear());

@@ -44,7 +44,7 @@ fn warnings(state: &State, id: ServiceId, incomplete_stack: Option<&str>) -> Vec
         };
         if matching.is_empty() {
             unknown.insert(text);
-        } else if !matching.iter().any(|other| share_a_network(service, other)) {
+        } else if !matching.iter().any(|other| share_a_network(state, service, other)) {
             apart.insert(text);
         }
     }
@@ -87,7 +87,9 @@ fn stack_of(spec: &v1::ServiceSpec) -> Option<&str> {
     spec.labels.get(STACK_LABEL).map(String::as_str)
 }
 
-fn share_a_network(one: &v1::Service, other: &v1::Service) -> bool {
+fn share_a_network(state: &State, one: &v1::Service, other: &v1::Service) -> bool {
+    let owner = other.spec.as_ref().and_then(|spec| state.service_named(&rcon_planner::sidecars::network_owner(state, spec).name));
+    let other = owner.unwrap_or(other);
     one.addresses.iter().any(|address| other.addresses.iter().any(|theirs| theirs.network_id == address.network_id))
 }
 

@@ -3,24 +3,27 @@
 //! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
 
 mod drain;
+mod lifecycle;
 mod order;
 mod policy;
 mod process;
 mod routes;
 mod secrets;
+mod sidecars;
 #[cfg(test)]
 mod tests;
 
 use rcon_proto::{
     Message, convert, devices,
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, INGRESS_NETWORK},
+    sidecars::PREFIX,
     v1::{self, PublishMode, ServiceMode},
 };
 use rcon_state::{
     State,
     limits::{MAX_ALIASES, MAX_SERVICE_PORTS},
 };
-use rcon_types::{ContainerName, Failure, FailureKind, device};
+use rcon_types::{ContainerName, Failure, FailureKind, NodeId, device};
 
 use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
 
@@ -36,17 +39,21 @@ pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     spec.job_deadline_ms = spec.job_deadline_ms.filter(|_| spec.runs_once());
     duration("--update-deadline", spec.job_deadline_ms.unwrap_or(0))?;
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
+    check(spec.origin_node_id.is_empty() || NodeId::from_slice(&spec.origin_node_id).is_ok(), "origin_node_id", "it is no node's id")?;
+    let has_one_task = spec.replicas.is_some_and(|replicas| replicas <= 1);
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
     device_requests(task)?;
+    lifecycle::normalise(task)?;
     secrets::normalise(state, task)?;
     let container = task.container.get_or_insert_default();
     container_settings(container)?;
-    networks(state, &mut container.networks).map_err(|failure| failure.field("--network"))?;
+    networks(state, &mut container.networks, has_one_task).map_err(|failure| failure.field("--network"))?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
     restrict_api_socket(state, &mut spec)?;
     routes::normalise(state, &mut spec).map_err(|failure| failure.field("--route"))?;
     policy::normalise(&mut spec)?;
+    sidecars::validate(&spec)?;
     order::normalise(&mut spec);
     drain::normalise(state, &mut spec);
     required_volumes(&mut spec);
@@ -181,31 +188,34 @@ fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), 
         ("restart", container.restart.is_some()),
         ("publications", !container.publications.is_empty() || container.publish_all),
         ("allow lists of its own; they belong to the service", container.policy.is_some()),
-        ("volumes_from", !container.volumes_from.is_empty()),
         ("links", container.names.iter().any(|names| !names.links.is_empty())),
         ("namespaces of other containers", container.security.iter().any(|security| shares(&security.pid) || shares(&security.ipc))),
     ];
     if let Some((what, _)) = unsupported.into_iter().find(|(_, is_set)| *is_set) {
         return Err(refusal("the specification", format!("the container of a task cannot have {what}")));
     }
+    check(container.security.iter().all(|security| security.umask() <= 0o777), "umask", "it is at most 0777")?;
     // Stable, so that the last of two equal names still wins.
     container.env.sort_by(|a, b| a.split('=').next().cmp(&b.split('=').next()));
     Ok(())
 }
 
 /// Replaces the names of overlays by their ids.
-fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>) -> Result<(), Failure> {
+fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>, has_one_task: bool) -> Result<(), Failure> {
     const FLAG: &str = "--network";
     check(networks.len() <= SERVICE_NETWORKS, FLAG, format!("a service has at most {SERVICE_NETWORKS} networks"))?;
     let is_alone = networks.len() == 1;
     for attachment in networks.iter_mut() {
         let name = attachment.network.escape_debug().to_string();
         let has_address = !(attachment.ipv4.is_empty() && attachment.ipv6.is_empty() && attachment.mac.is_empty());
-        check(!has_address, FLAG, "tasks cannot have fixed addresses")?;
-        let plain =
-            v1::NetworkAttachment { network: attachment.network.clone(), aliases: attachment.aliases.clone(), ..Default::default() };
+        check(!has_address || has_one_task, FLAG, "only a service with at most one replica can have a fixed address")?;
+        let lengths = [(&attachment.ipv4, 4), (&attachment.ipv6, 16), (&attachment.mac, 6)];
+        check(lengths.iter().all(|(address, bytes)| address.is_empty() || address.len() == *bytes), FLAG, "an address is malformed")?;
+        let v1::NetworkAttachment { network, aliases, ipv4, ipv6, mac, .. } = attachment.clone();
+        let plain = v1::NetworkAttachment { network, aliases, ipv4, ipv6, mac, ..Default::default() };
         check(*attachment == plain, FLAG, "tasks cannot have link-local addresses, driver options, gateway priorities or links")?;
-        if ["host", "none", "bridge"].contains(&name.as_str()) {
+        if ["host", "none", "bridge"].contains(&name.as_str()) || name.starts_with(PREFIX) {
+            check(!has_address, FLAG, format!("only an overlay gives a task a fixed address, and `{name}` is none"))?;
             check(is_alone && attachment.aliases.is_empty(), FLAG, format!("`{name}` cannot be combined with other networks or aliases"))?;
             continue;
         }

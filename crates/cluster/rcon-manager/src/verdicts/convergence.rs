@@ -127,7 +127,7 @@ fn is_settling(spec: &v1::ServiceSpec, tasks: &[v1::TaskView], clock: &mut Clock
     awaits_rescheduling || awaits_restart || awaits_change || awaits_dependencies(spec, tasks)
 }
 
-fn is_restart(task: &v1::Task) -> bool {
+pub(super) fn is_restart(task: &v1::Task) -> bool {
     task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart)
 }
 
@@ -163,7 +163,7 @@ fn exhausted(view: &v1::ServiceView, tasks: &[v1::TaskView], name: &str) -> Judg
     let mut hint = format!("see `rconctl service logs {name}`; `rconctl service update --force {name}` tries again");
     if let Some(completed) = completed.filter(|_| cause.is_none() && !is_job) {
         cause = Some(format!("{}: exited with code 0", printable(&completed.name)));
-        hint = format!("if it is meant to finish, create it with the mode `replicated-job` or `global-job`; otherwise {hint}");
+        hint = format!("if it is meant to finish, give it no route, and the restart condition `none` or `on-failure`; otherwise {hint}");
     }
     Judgement::Failed(Failure { causes: cause.into_iter().collect(), ..failure(message, hint) })
 }

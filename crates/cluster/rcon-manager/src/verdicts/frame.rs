@@ -26,9 +26,10 @@ pub(super) fn of_service(view: &v1::ServiceView, tasks: &[v1::TaskView], verify:
     } else {
         let is_rollback = matches!(service.change(), v1::ServiceChange::Rollback | v1::ServiceChange::AutomaticRollback);
         let prefix = if is_rollback { "rolling back update: " } else { "" };
-        add("overall progress", format!("{prefix}{} out of {} tasks", view.up_to_date_tasks, view.desired_tasks));
+        let [done, all] = [view.up_to_date_tasks, view.desired_tasks].map(|tasks| tasks + view.completed_tasks);
+        add("overall progress", format!("{prefix}{done} out of {all} tasks"));
         let occupants = slots(tasks).map(occupant).filter_map(|view| Some((view, view.task.as_ref()?)));
-        let shown = occupants.filter(|(_, task)| view.desired_tasks <= MAX_TASK_LINES && task.desired_state() != v1::TaskState::Remove);
+        let shown = occupants.filter(|(_, task)| all <= MAX_TASK_LINES && task.desired_state() != v1::TaskState::Remove);
         for (task_view, task) in shown.take(MAX_TASK_LINES as usize) {
             let label = if task.slot == 0 { task_view.node_hostname.clone() } else { task_view.name.clone() };
             let state = words::task_state(task.state());

@@ -62,7 +62,9 @@ pub(super) fn judge(state: &State, id: ServiceId, around: &Surroundings<'_>, clo
         add_pending_reasons(state, &mut tasks);
     }
     let tasks: Vec<v1::TaskView> = tasks.into_iter().map(|(_, view)| view).collect();
-    let is_stalled = stalls::is_stalled(spec, &tasks, clock.now_ms);
+    let awaits_sidecars = view.converged && view.desired_tasks > 0 && stalls::awaits_sidecars(state, service, clock);
+    let is_stalled =
+        awaits_sidecars || stalls::is_stalled(spec, &tasks, clock.now_ms) || stalls::has_stalled_primary(state, spec, clock.now_ms);
     if is_stalled && observed::verdict_state(service.verdict.as_ref()) == VerdictState::Progressing {
         clock.wake_after(STALLED_POLL_MS);
     }
@@ -82,6 +84,7 @@ pub(super) fn judge(state: &State, id: ServiceId, around: &Surroundings<'_>, clo
     let mut notes = Vec::new();
     let judgement = match (stall.or(overdue), of_tasks) {
         (Some(failure), _) | (None, Judgement::Failed(failure)) => Judgement::Failed(failure),
+        (None, _) if awaits_sidecars => Judgement::Verifying(None),
         (None, Judgement::Serving) => traffic::server_errors(state, id, &view, clock)
             .or_else(|| traffic::judge(state, id, &view, clock))
             .unwrap_or_else(|| enforcement(state, id, around, clock, &mut notes)),

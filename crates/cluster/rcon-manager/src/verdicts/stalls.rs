@@ -11,9 +11,9 @@ use rcon_types::{Failure, cluster::HOST_DOWN};
 
 use super::{
     clock::{Clock, Condition},
-    convergence::{first_problem, rollout, unconverged, update_status},
+    convergence::{first_problem, is_restart, rollout, unconverged, update_status},
     judge::failure,
-    observed::verdict_state,
+    observed::{self, verdict_state},
 };
 
 /// Many applications crash until their database answers, so this time begins only when no other service makes progress.
@@ -42,6 +42,25 @@ pub(super) fn awaits_dependencies(spec: &v1::ServiceSpec, tasks: &[v1::TaskView]
     !spec.depends_on.is_empty() && is_held && pending.peek().is_some() && !pending.any(is_stranded)
 }
 
+/// Whether a sidecar is only replaced together with the crashing tasks of a primary, or waits with it.
+pub(super) fn has_stalled_primary(state: &State, spec: &v1::ServiceSpec, now_ms: u64) -> bool {
+    spec.task.iter().flat_map(v1::TaskSpec::primaries).any(|name| {
+        let Some((id, primary)) = state.service_by_name(name).zip(state.spec_named(name)) else { return false };
+        is_stalled(primary, &Vec::from_iter(observed::tasks(state, id).into_iter().map(|(_, view)| view)), now_ms)
+    })
+}
+
+/// Whether the sidecars of a service are still following its new tasks. They may be what listens on its ports.
+pub(super) fn awaits_sidecars(state: &State, service: &v1::Service, clock: &mut Clock) -> bool {
+    let is_starting = |task: &v1::Task| task.state() < TaskState::Running && !task.is_meant_to_stop() && !is_restart(task);
+    let is_following = rcon_planner::sidecars::of_primary(state, observed::name(service)).any(|(id, sidecar)| {
+        let is_service = sidecar.spec.as_ref().is_some_and(|spec| !spec.mode().is_job());
+        let has_failed = verdict_state(sidecar.verdict.as_ref()) == VerdictState::Failed;
+        is_service && !has_failed && state.tasks_of_service(id).any(|(_, task)| is_starting(task))
+    });
+    is_following && !clock.reached(service.updated_ms + DEFAULT_UPDATE_DEADLINE_MS)
+}
+
 /// The failure of a service whose tasks wait for their dependencies, if it requires one that has failed.
 pub(super) fn blocked(state: &State, spec: &v1::ServiceSpec, tasks: &[v1::TaskView]) -> Option<Failure> {
     tasks.iter().find(|view| view.pending_reason() == PendingReason::Dependency)?;
@@ -49,8 +68,9 @@ pub(super) fn blocked(state: &State, spec: &v1::ServiceSpec, tasks: &[v1::TaskVi
         let service = state.service_named(name);
         service.is_some_and(|service| verdict_state(service.verdict.as_ref()) == VerdictState::Failed)
     };
-    let dependency = spec.depends_on.iter().find(|dependency| !dependency.optional && has_failed(&dependency.service))?;
-    let message = format!("service `{}` waits for `{}`, which has failed", spec.name, dependency.service);
+    let required = spec.depends_on.iter().filter(|dependency| !dependency.optional).map(|dependency| dependency.service.as_str());
+    let failed = required.chain(spec.task.iter().flat_map(v1::TaskSpec::primaries)).find(|name| has_failed(name))?;
+    let message = format!("service `{}` waits for `{failed}`, which has failed", spec.name);
     Some(failure(message, "fix that service; this one then starts".to_owned()))
 }
 

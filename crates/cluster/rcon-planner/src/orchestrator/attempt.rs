@@ -1,6 +1,6 @@
 //! Judges a task that replaces another: when it settled, and whether it failed.
 
-use rcon_proto::v1::{self, Availability, RestartCondition, TaskCause, TaskState};
+use rcon_proto::v1::{self, Availability, TaskCause, TaskState};
 use rcon_state::Slot;
 
 use super::{
@@ -147,15 +147,15 @@ impl SlotPlanner<'_> {
     }
 }
 
-/// Whether a task of a one-off service has exited with 0. One that has replaced a running task was meant to keep running instead.
+/// Whether a task of a one-off service has exited with 0. One that has replaced a task which ran without crashes was meant to keep
+/// running instead.
 fn has_finished_its_work(context: &Context<'_>, task: &v1::Task) -> bool {
-    let condition = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
-    if task.state() != TaskState::Complete || condition == RestartCondition::Any {
+    if !context.has_done_its_work(task) {
         return false;
     }
     let mut tasks = context.state.tasks_of_slot(context.id, Slot::of(task)).map(|(_, other)| other);
     let replaced = tasks.rfind(|old| old.sequence < task.sequence && old.template_id != task.template_id);
-    replaced.and_then(task::end).is_some_and(|end| end.by_itself && end.time_ms <= context.service.updated_ms)
+    replaced.is_none_or(|old| task::end(old).is_some_and(|end| end.by_itself || old.running_ms == 0 || origin(old).crashes > 0))
 }
 
 /// A task has the update deadline to get a node, and that time again to run there.

@@ -23,7 +23,7 @@ pub(crate) struct Summary {
     pub exhausted: bool,
     /// It keeps an outdated task until its node is no longer paused, or is upgraded.
     pub deferred: bool,
-    /// It has completed the job's current run.
+    /// It has completed the job's current run, or the work of a service that is not restarted after an exit with 0.
     pub completed: bool,
     /// It waits for a permit to create a task of this cause.
     pub candidate: Option<(Urgency, TaskCause)>,

@@ -12,6 +12,7 @@ use rcon_types::{ServiceId, TemplateId};
 use crate::{
     constraint, first_start,
     scheduler::takes_tasks,
+    sidecars::{self, Primaries},
     spec::{self, Rollout},
     volumes,
 };
@@ -45,6 +46,8 @@ pub(crate) struct Context<'a> {
     pub clock: Clock,
     /// Why the current specification waits for its dependencies, if it does.
     pub waiting_reason: Option<String>,
+    pub primaries: Primaries<'a>,
+    is_paired: OnceCell<bool>,
     /// Whether any node that could run it has a platform of its image.
     has_platform: OnceCell<bool>,
     /// The earlier template with which a scheduled run has begun.
@@ -66,6 +69,8 @@ impl<'a> Context<'a> {
             rollout,
             clock,
             waiting_reason,
+            primaries: Primaries::new(state),
+            is_paired: OnceCell::new(),
             has_platform: OnceCell::new(),
             run_template: OnceCell::new(),
             jobs_ended_ms: OnceCell::new(),
@@ -95,6 +100,24 @@ impl<'a> Context<'a> {
             v1::ServiceMode::ReplicatedJob => self.spec.max_concurrent.filter(|tasks| *tasks > 0).unwrap_or(u64::MAX),
             v1::ServiceMode::GlobalJob => u64::MAX,
         }
+    }
+
+    /// Whether it is a sidecar, or has one.
+    pub fn is_paired(&self) -> bool {
+        let has_sidecar = || sidecars::of_primary(self.state, &self.spec.name).next().is_some();
+        *self.is_paired.get_or_init(|| sidecars::is_sidecar(self.template) || has_sidecar())
+    }
+
+    /// The order of replacements; `None` if it depends on the tasks. A slot has one set of sidecars, and one task has a fixed address.
+    pub fn order(&self) -> Option<v1::UpdateOrder> {
+        let is_fixed = |on: &v1::NetworkAttachment| !(on.ipv4.is_empty() && on.ipv6.is_empty() && on.mac.is_empty());
+        if self.spec.networks().iter().any(is_fixed) || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
+    }
+
+    /// Whether a task has exited with 0, and that is all that its service asks for. One with a route is meant to serve.
+    pub fn has_done_its_work(&self, task: &v1::Task) -> bool {
+        let condition = self.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
+        task.state() == v1::TaskState::Complete && condition != v1::RestartCondition::Any && self.spec.routes.is_empty()
     }
 
     /// Whether an update, a rollback or a rebalance is in progress.
@@ -214,8 +237,10 @@ impl<'a> Context<'a> {
 
     /// Whether a global service belongs on a node, be it up or down.
     pub fn belongs_on(&self, node: &v1::Node) -> bool {
+        let mut primaries = sidecars::of(self.template).filter_map(|name| self.state.spec_named(name));
         node.availability() != Availability::Drain
             && node.description.is_some()
+            && primaries.all(|primary| constraint::satisfied(primary.task.as_ref(), node))
             && constraint::satisfied(self.spec.task.as_ref(), node)
             && (!self.spec.mode().is_job() || volumes::has_recorded_volumes(self.state, self.template, node))
     }

@@ -84,7 +84,7 @@ impl<'a> SlotPlanner<'a> {
 
     /// Whether a task that is about to be created has to wait for the end of all others.
     pub fn stops_first(&self) -> bool {
-        match self.context.rollout.order {
+        match self.context.order() {
             Some(order) => order == UpdateOrder::StopFirst,
             None => !self.tasks.iter().any(|(_, old)| old.is_active() && self.starts_before_end_of(None, old)),
         }
@@ -97,7 +97,7 @@ impl<'a> SlotPlanner<'a> {
         if new.is_some_and(|new| task::origin(new).stop_first) {
             return false;
         }
-        if let Some(order) = context.rollout.order {
+        if let Some(order) = context.order() {
             return order == UpdateOrder::StartFirst;
         }
         let new_template = new.and_then(|new| context.state.template_of(new)).unwrap_or(context.template);

@@ -10,7 +10,7 @@ use crate::{batch::Batch, scheduler::Placer, volumes::Resolver};
 
 impl Orchestrator {
     pub(super) fn rebalance(&mut self, context: &Context<'_>, batch: &mut Batch<'_>) {
-        if self.free_permits(context) == 0 {
+        if self.free_permits(context) == 0 || context.is_paired() {
             return;
         }
         let mut placer = Placer::new(batch, context.template, &|node| self.census.tasks_on(node), context.clock.now_ms);

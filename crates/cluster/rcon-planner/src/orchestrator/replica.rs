@@ -68,10 +68,13 @@ impl<'a> SlotPlanner<'a> {
             return;
         }
         let is_outdated = context.supersedes(last);
-        if task::end(last).is_some_and(|end| end.by_itself) && (!is_outdated || context.is_paused()) {
+        // A sidecar may end with its primary before the leader stops it. That is no crash.
+        let has_lost_primary = last.state() != TaskState::Complete && context.primaries.have_left(last);
+        if task::end(last).is_some_and(|end| end.by_itself) && !has_lost_primary && (!is_outdated || context.is_paused()) {
             match restart::after(context, last) {
                 Some(restart) if self.reached(restart.create_at_ms) => self.create_replica(TaskCause::Restart, restart.origin, false),
                 Some(_) => {}
+                None if !is_outdated && context.has_done_its_work(last) => self.decision.summary.completed = true,
                 None => self.decision.summary.exhausted = true,
             }
             return;
@@ -97,7 +100,7 @@ impl<'a> SlotPlanner<'a> {
         self.decision.summary.deferred = is_outdated && !can_be_placed && !context.is_down(task) && !context.is_draining(task);
         let is_hold_overdue = is_outdated && self.is_hold_overdue();
         let wanted = match task.state() {
-            _ if context.is_draining(task) => Some((Urgency::Draining, TaskCause::Drain)),
+            _ if context.is_draining(task) && task.primary_task_ids.is_empty() => Some((Urgency::Draining, TaskCause::Drain)),
             _ if !is_outdated || context.is_paused() || !can_be_placed || is_hold_overdue => None,
             TaskState::Running if !context.node_of(task).is_some_and(takes_tasks) => Some((Urgency::NodeUnavailable, TaskCause::Update)),
             TaskState::Running => Some((Urgency::Normal, TaskCause::Update)),

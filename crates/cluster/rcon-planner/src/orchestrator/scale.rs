@@ -30,9 +30,10 @@ impl Orchestrator {
     /// go first, then high slots.
     ///
     /// Slots that write to local volumes go from the highest down, so that the same number of replicas always has the same data.
+    /// So do those of sidecars and primaries, which keeps the others paired.
     fn removal_order(&self, context: &Context<'_>) -> Vec<Slot> {
         let mut slots: Vec<_> = self.census.slots.iter().filter(|(_, summary)| summary.occupied).collect();
-        if volumes::writes_local_volumes(context.template) {
+        if context.is_paired() || volumes::writes_local_volumes(context.template) {
             return slots.into_iter().rev().map(|(slot, _)| *slot).collect();
         }
         slots.sort_by_key(|(slot, summary)| (!summary.running, **slot));

@@ -147,10 +147,13 @@ impl<'a> SlotPlanner<'a> {
         evicted
     }
 
-    /// The node that the slot's local volumes are on.
+    /// The node that the slot's primaries or local volumes are on.
     pub fn pin(&self) -> Option<NodeId> {
+        let Context { state, template, .. } = *self.context;
         match self.slot {
-            Slot::Number(number) => volumes::bound_node(self.context.state, self.context.template, number),
+            Slot::Number(number) => {
+                self.context.primaries.node(template, self.slot).or_else(|| volumes::bound_node(state, template, number))
+            }
             Slot::Node(_) => None,
         }
     }
@@ -193,6 +196,12 @@ impl<'a> SlotPlanner<'a> {
         let template = context.state.template_of(task);
         // The pending task of a global service stays, to say why the node has none.
         if task.assigned_ms != 0 && template.is_some_and(|template| !enforces_policy(context.state, template, node)) {
+            return true;
+        }
+        // A sidecar leaves a drained node together with its primaries, not ahead of them.
+        let has_live_primary =
+            || task.primary_task_ids.iter().filter_map(|id| context.state.task(TaskId::from_slice(id).ok()?)).any(v1::Task::is_active);
+        if context.primaries.have_left(task) || (!task.primary_task_ids.is_empty() && context.is_draining(task) && !has_live_primary()) {
             return true;
         }
         if context.spec.mode().is_global() {

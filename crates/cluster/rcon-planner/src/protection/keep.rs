@@ -8,6 +8,7 @@ use rcon_types::{NetworkId, list::abridged};
 
 use super::{
     exposure::{Table, exposures},
+    network_primary,
     service::{denying, is_enforced, left_networks, lifted_lists},
 };
 
@@ -17,6 +18,10 @@ const NAMED_IN_NOTE: usize = 5;
 /// Gives a specification that an automatic rollback restores the allow lists and protected routes of the `current` one, where it lacks
 /// them. Returns a note for each kind that it has kept. See also [`keep_networks`].
 pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<String> {
+    // Lists and routes would need a network of its own.
+    if network_primary(restored).is_some() {
+        return Vec::new();
+    }
     let kept = [keep_lists(restored, current), keep_routes(restored, current)];
     let notes: Vec<String> = kept.into_iter().flatten().map(|what| format!("service `{}` keeps {what}", current.name)).collect();
     if !notes.is_empty() {
@@ -27,11 +32,15 @@ pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<St
 
 /// The same for internal and encrypted networks, and those with `policy=deny`. Returns a note if it has kept them.
 pub fn keep_networks(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
-    left_networks((state, current), (state, &*restored))?;
+    // The networks of a sidecar are not its own to keep or to give up.
+    if network_primary(restored).or(network_primary(current)).is_some() {
+        return None;
+    }
+    left_networks(&current.name, (state, current), (state, &*restored))?;
     if denying(state, current).next().is_some() {
         restored.policy = restored.policy.take().filter(is_enforced);
     }
-    if left_networks((state, current), (state, &*restored)).is_some() {
+    if left_networks(&current.name, (state, current), (state, &*restored)).is_some() {
         copy_networks(restored, current);
     }
     restored.docker_spec.clear();
@@ -55,7 +64,7 @@ pub fn heirs(state: &State, removed: &v1::ServiceSpec) -> Vec<v1::ServiceSpec> {
 }
 
 fn keep_lists(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
-    lifted_lists(current, restored)?;
+    lifted_lists(&current.name, current, restored)?;
     let (old, kept) = (restored.policy.take().filter(is_enforced).unwrap_or_default(), current.policy.clone().unwrap_or_default());
     let (allow_from, allow_to) = (old.allow_from.or(kept.allow_from), old.allow_to.or(kept.allow_to));
     restored.policy = Some(v1::NetworkPolicy { allow_from, allow_to, mode: kept.mode });

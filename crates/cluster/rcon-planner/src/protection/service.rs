@@ -7,7 +7,7 @@ use rcon_types::NetworkId;
 use super::Loss;
 
 /// The enforced lists that a change drops, or only audits from now on.
-pub(super) fn lifted_lists<'a>(old: &v1::ServiceSpec, new: &'a v1::ServiceSpec) -> Option<Loss<'a>> {
+pub(super) fn lifted_lists<'a>(name: &'a str, old: &v1::ServiceSpec, new: &v1::ServiceSpec) -> Option<Loss<'a>> {
     let [was, is] = [old, new].map(|spec| PolicyNeeds::of(spec.policy.as_ref().filter(|policy| is_enforced(policy)), false));
     let (lists, flag) = match (was.allow_from && !is.allow_from, was.allow_to && !is.allow_to) {
         (true, true) => ("`allow_from` and `allow_to`", "--allow-from"),
@@ -15,10 +15,9 @@ pub(super) fn lifted_lists<'a>(old: &v1::ServiceSpec, new: &'a v1::ServiceSpec) 
         (false, true) => ("`allow_to`", "--allow-to"),
         (false, false) => return None,
     };
-    let name = &new.name;
     let message = format!("service `{name}` would stop enforcing {lists}");
     let remedy = format!("keep the lists and `policy_mode: enforce`, as `rconctl service inspect {name}` shows them");
-    Some(Loss { service: name, name: name.clone(), flag, message, remedy })
+    Some(Loss { service: name, name: name.to_owned(), flag, message, remedy })
 }
 
 pub(super) fn is_enforced(policy: &v1::NetworkPolicy) -> bool {
@@ -28,17 +27,22 @@ pub(super) fn is_enforced(policy: &v1::NetworkPolicy) -> bool {
 /// A change that gives a service with only internal networks a way out, moves it from an encrypted network to a plain one, or ends the
 /// effect of `policy=deny` on it.
 pub(super) fn left_networks<'a>(
+    name: &'a str,
     (before, old): (&State, &v1::ServiceSpec),
-    (after, new): (&State, &'a v1::ServiceSpec),
+    (after, new): (&State, &v1::ServiceSpec),
 ) -> Option<Loss<'a>> {
-    let name = &new.name;
-    let loss =
-        |message: String, remedy: &str| Loss { service: name, name: name.clone(), flag: "--network", message, remedy: remedy.to_owned() };
+    let loss = |message: String, remedy: &str| Loss {
+        service: name,
+        name: name.to_owned(),
+        flag: "--network",
+        message,
+        remedy: remedy.to_owned(),
+    };
     if is_internal(before, old) && !is_internal(after, new) && !is_on(new, "none") {
         let message = format!("service `{name}` has only internal networks, and would get one that is not internal");
         return Some(loss(message, "attach it only to internal networks"));
     }
-    if let Some(loss) = lifted_denial((before, old), (after, new)) {
+    if let Some(loss) = lifted_denial(name, (before, old), (after, new)) {
         return Some(loss);
     }
     let (_, left) = overlays(before, old).find(|(id, network)| network.encrypted && !is_on(new, id))?;
@@ -51,11 +55,14 @@ pub(super) fn left_networks<'a>(
 }
 
 /// A change to audit mode on a network with `policy=deny`, or a move from one to an open network without an enforced `allow_from`.
-fn lifted_denial<'a>((before, old): (&State, &v1::ServiceSpec), (after, new): (&State, &'a v1::ServiceSpec)) -> Option<Loss<'a>> {
-    let name = &new.name;
+fn lifted_denial<'a>(
+    name: &'a str,
+    (before, old): (&State, &v1::ServiceSpec),
+    (after, new): (&State, &v1::ServiceSpec),
+) -> Option<Loss<'a>> {
     let loss = |network: &v1::NetworkSpec, flag: &'static str, remedy: &str| {
         let message = format!("service `{name}` would no longer be protected by `policy=deny` of network `{}`", network.name);
-        Loss { service: name, name: name.clone(), flag, message, remedy: remedy.to_owned() }
+        Loss { service: name, name: name.to_owned(), flag, message, remedy: remedy.to_owned() }
     };
     let is_audited = !new.policy.as_ref().is_none_or(is_enforced);
     let is_closed = |id: &str| id == "none" || is_on(old, id) || denying(after, new).any(|(closed, _)| closed == id);

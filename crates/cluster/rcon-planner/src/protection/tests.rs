@@ -89,7 +89,7 @@ fn an_enforced_list_is_lifted_by_its_removal_and_by_audit_mode_and_a_rollback_ke
     let audited = with(Some(v1::NetworkPolicy { mode: v1::PolicyMode::Audit.into(), ..policy.clone() }));
     let (enforced, open) = (with(Some(policy)), with(None));
     let changes = [(&enforced, &audited), (&enforced, &open), (&enforced, &enforced), (&audited, &open), (&open, &enforced)];
-    assert_eq!(changes.map(|(old, new)| service::lifted_lists(old, new).is_some()), [true, true, false, false, false]);
+    assert_eq!(changes.map(|(old, new)| service::lifted_lists("web", old, new).is_some()), [true, true, false, false, false]);
     for mut restored in [audited, open] {
         assert_eq!(keep(&mut restored, &enforced), ["service `db` keeps its allow lists"]);
         assert_eq!(restored.policy, enforced.policy);

@@ -3,7 +3,7 @@
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap};
 
 use rcon_proto::v1::{self, PendingDetail, PendingReason, TaskState};
-use rcon_state::State;
+use rcon_state::{Slot, State};
 use rcon_types::{NodeId, TaskId, failure::Reason};
 
 use super::{
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     pending_detail::{no_node, waiting},
+    sidecars::{self, Primaries},
     volumes::{Advice, Needs, Resolver},
 };
 
@@ -27,7 +28,7 @@ pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
     let mut address_remedies = BTreeMap::new();
     let mut resolvers = BTreeMap::new();
     let mut fitting: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
-    let mut reasons = BTreeMap::new();
+    let (mut reasons, primaries) = (BTreeMap::new(), Primaries::new(state));
     for (id, task) in pending {
         let Some(template) = state.template_of(task) else { continue };
         let explainer = Explainer {
@@ -39,6 +40,10 @@ pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
         };
         let resolver = resolvers.entry(&task.template_id).or_insert_with(|| Resolver::new(state, template));
         let binding = binding::of(resolver, task);
+        if let Some(reason) = explainer.beside(&primaries, task, &binding) {
+            reasons.insert(id, reason);
+            continue;
+        }
         let kind = match &binding {
             _ if lacks_address(task) => PendingReason::NoAddress,
             Binding::Free | Binding::Node(_) => PendingReason::NoNode,
@@ -101,6 +106,23 @@ struct Explainer<'a> {
 impl Explainer<'_> {
     const fn remedies(&self) -> Remedies<'_> {
         Remedies { state: self.state, tables: self.tables, template: self.template }
+    }
+
+    /// Why a sidecar cannot go to the node of its primaries. `None` for other tasks, and if its volumes allow no node at all.
+    fn beside(&self, primaries: &Primaries<'_>, task: &v1::Task, binding: &Binding) -> Option<(PendingReason, PendingDetail)> {
+        let first = sidecars::of(self.template).next().filter(|_| !matches!(binding, Binding::Blocked(_)))?;
+        if let Err(name) = primaries.tasks(self.template, Slot::of(task)) {
+            let summary =
+                format!("waiting for a task of service {name} to run beside; `rconctl service ps --no-trunc {name}` shows its tasks");
+            return Some((PendingReason::Dependency, PendingDetail { reasons: vec![Reason::Dependency.name()], ..waiting(summary) }));
+        }
+        let why = match (primaries.node(self.template, Slot::of(task)), binding) {
+            (None, _) => "the services that it runs beside are on different nodes".to_owned(),
+            (Some(node), Binding::Volumes(needs)) if !needs.allows(node) => format!("its volumes are not on the node of {first}"),
+            (Some(node), _) => format!("it runs beside {first}: {}", self.on_node(task, node)?.explain(1)),
+        };
+        let remedy = format!("let their constraints and volumes allow one node; `rconctl service update --force {first}` places it again");
+        Some((PendingReason::NoNode, no_node(&why, remedy)))
     }
 
     fn on_any_node(&self) -> Option<PendingDetail> {

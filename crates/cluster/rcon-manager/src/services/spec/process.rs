@@ -1,6 +1,9 @@
 //! Refuses a service whose container every node would reject.
 
-use rcon_proto::v1::{self, mount::Source};
+use rcon_proto::{
+    sidecars::PREFIX,
+    v1::{self, mount::Source},
+};
 use rcon_rules::task_template::{self, TaskContext, has_condition};
 use rcon_state::State;
 use rcon_types::Failure;
@@ -23,6 +26,9 @@ fn check(spec: &v1::ServiceSpec) -> Result<(), Failure> {
     let sample = TaskContext { service_labels: spec.labels.clone(), ..TaskContext::sample(&spec.name, !spec.mode().is_global()) };
     let mut expanded = task_template::expand(container, &sample)?;
     expanded.command.splice(..0, entrypoint_args.iter().cloned());
+    // The node replaces these with its primaries' containers.
+    let modes = expanded.security.iter_mut().flat_map(|security| [&mut security.pid, &mut security.ipc]);
+    modes.filter(|mode| mode.starts_with(PREFIX)).for_each(String::clear);
     // A template with a condition may be right for other tasks than the sample.
     if has_condition(&container.hostname) {
         expanded.hostname.clear();

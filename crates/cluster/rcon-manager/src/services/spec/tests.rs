@@ -163,3 +163,55 @@ fn a_stored_service_gets_the_restricted_socket_with_any_update_but_scaling() {
     container(&mut stored).mounts[0].source = Some(v1::mount::Source::Bind(control));
     assert!(normalise(&fixture.state, stored).unwrap_err().message.contains("no read-only mode"));
 }
+
+#[test]
+fn a_sidecar_has_no_network_settings_of_its_own() {
+    let state = Fixture::new().state;
+    let mut sidecar = service_spec("client", &[], None);
+    container(&mut sidecar).networks = vec![attachment("service:vpn")];
+    container(&mut sidecar).volumes_from = vec!["service:files:ro".to_owned()];
+    container(&mut sidecar).security.get_or_insert_default().pid = "service:vpn".to_owned();
+    assert_eq!(normalise(&state, sidecar.clone()).unwrap().networks(), [attachment("service:vpn")]);
+
+    type Damage = fn(&mut v1::ServiceSpec);
+    let cases: [(&str, Damage); 10] = [
+        ("--publish", |spec| spec.endpoint = service_spec("client", &[], Some(8080)).endpoint),
+        ("--hostname", |spec| container(spec).hostname = "client".to_owned()),
+        ("--dns", |spec| container(spec).names.get_or_insert_default().servers.push(vec![192, 0, 2, 1].into())),
+        ("--allow-to", |spec| spec.policy.get_or_insert_default().allow_to = Some(v1::AllowList::default())),
+        ("--network", |spec| container(spec).networks.push(attachment("bridge"))),
+        ("--network", |spec| container(spec).networks[0].aliases.push("client".to_owned())),
+        ("--network", |spec| container(spec).networks = vec![attachment("service:")]),
+        ("--network", |spec| container(spec).networks = vec![attachment("service:client")]),
+        ("volumes_from", |spec| container(spec).volumes_from = vec!["a-container".to_owned()]),
+        ("volumes_from", |spec| container(spec).volumes_from = vec!["service:files:fast".to_owned()]),
+    ];
+    for (flag, damage) in cases {
+        let mut spec = sidecar.clone();
+        damage(&mut spec);
+        let failure = normalise(&state, spec).unwrap_err();
+        assert!(failure.message.starts_with(flag), "{flag}: {failure}");
+    }
+}
+
+#[test]
+fn a_fixed_address_needs_a_single_replica() {
+    let mut fixture = Fixture::new();
+    let mut spec = service_spec("dns", &[fixture.add_network("backend", false)], None);
+    container(&mut spec).networks[0].mac = vec![2, 0, 0, 0, 0, 9].into();
+    assert_eq!(normalise(&fixture.state, spec.clone()).unwrap().networks(), spec.networks());
+    let refusal = normalise(&fixture.state, v1::ServiceSpec { replicas: Some(2), ..spec }).unwrap_err();
+    assert!(refusal.message.contains("at most one replica"), "{refusal}");
+}
+
+#[test]
+fn hooks_are_checked_and_a_seed_goes_with_its_mount() {
+    let state = Fixture::new().state;
+    let mut spec = service_spec("web", &[], None);
+    let task = spec.task.as_mut().unwrap();
+    task.seeds.push(v1::VolumeSeed { target: "/gone".to_owned(), ..Default::default() });
+    task.pre_stop.push(v1::Hook { command: vec!["true".to_owned()], ..Default::default() });
+    assert!(normalise(&state, spec.clone()).unwrap().task.unwrap().seeds.is_empty());
+    spec.task.as_mut().unwrap().pre_stop[0].command.clear();
+    assert!(normalise(&state, spec).unwrap_err().message.starts_with("pre_stop"));
+}

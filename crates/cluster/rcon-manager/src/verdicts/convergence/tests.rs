@@ -224,14 +224,14 @@ fn exhausted_slots_fail_unless_an_update_still_decides() {
 }
 
 #[test]
-fn a_service_whose_task_has_completed_is_pointed_to_jobs() {
+fn a_service_whose_task_has_completed_is_told_how_to_finish() {
     let seen = v1::ServiceView { exhausted_slots: 1, ..view(false, None, |_| {}) };
-    for (state, error, cause, names_jobs) in
+    for (state, error, cause, has_advice) in
         [(v1::TaskState::Complete, "", "web.1: exited with code 0", true), (v1::TaskState::Failed, "exit 3", "web.1: exit 3", false)]
     {
         let [Judgement::Failed(failure)] = verdicts(&seen, &task(state, TaskCause::New, error), [0]) else { panic!("it has not failed") };
         assert_eq!(failure.causes, [cause]);
-        assert_eq!(failure.hint.unwrap().contains("replicated-job"), names_jobs);
+        assert_eq!(failure.hint.unwrap().contains("if it is meant to finish"), has_advice);
     }
 }
 
