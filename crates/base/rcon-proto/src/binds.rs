@@ -4,6 +4,8 @@ use std::path::{Component, Path, PathBuf};
 
 use rcon_types::api_socket::ApiSocket;
 
+pub use rcon_types::mount::is_scratch;
+
 use crate::v1;
 
 /// The longest path that is tracked.
@@ -33,8 +35,6 @@ const SYSTEM_DIRECTORIES: [&str; 16] = [
 const KERNEL_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// What programs share below these, such as the directory of a socket, groups its services like data.
 const RUNTIME_DIRECTORIES: [&str; 2] = ["/run", "/var/run"];
-/// A container's programs do not expect files below these to last.
-const SCRATCH_DIRECTORIES: [&str; 7] = ["/dev/shm", "/run", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"];
 
 /// Whether this name of a volume in the cluster's state is a path of a host.
 #[must_use]
@@ -57,12 +57,6 @@ pub fn tracked_path(source: &str) -> Option<String> {
 #[must_use]
 pub fn is_runtime_path(path: &str) -> bool {
     RUNTIME_DIRECTORIES.iter().any(|runtime| Path::new(path).starts_with(runtime))
-}
-
-/// Whether an anonymous volume at this path of a container is never kept.
-#[must_use]
-pub fn is_scratch(target: &str) -> bool {
-    SCRATCH_DIRECTORIES.iter().any(|scratch| Path::new(target).starts_with(scratch))
 }
 
 impl v1::BindMount {

@@ -9,6 +9,10 @@ use crate::v1::{self, TaskState};
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of a job that is a step of `pre_start`. It names the step's service, whose deploy removes a step that it no longer has.
+pub const PRE_START_LABEL: &str = "rcon.pre-start-of";
+/// The label that lists services, with commas. A deploy that replaces the tasks of one of them replaces this service's too.
+pub const RESTART_WITH_LABEL: &str = "rcon.restart-with";
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");
@@ -163,12 +167,6 @@ impl v1::ServiceSpec {
                 config.get_or_insert_default().automatic_order = true;
             }
         }
-    }
-
-    /// Whether its tasks can write to a volume or a bind.
-    #[must_use]
-    pub fn has_data(&self) -> bool {
-        self.task.as_ref().is_some_and(v1::TaskSpec::has_data)
     }
 
     /// Whether it is a job without a schedule, such as a migration.

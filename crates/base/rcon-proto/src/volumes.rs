@@ -25,6 +25,8 @@ pub const MAX_REPORTED_USES: usize = 8_192;
 pub const UNFINISHED_MOVE: &str = "unfinished move";
 /// The `VolumeView.condition` of a copy that its slots have given up.
 pub const OBSOLETE: &str = "obsolete";
+/// The `VolumeView.condition` of a current copy whose node has left the cluster.
+pub const NODE_REMOVED: &str = "node removed";
 
 /// What a user can do with the original that a move has left on the host `from`.
 #[must_use]

@@ -36,7 +36,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
         "Backups/Store" | "Backups/Read" => Some(CONTAINER),
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
-        "Volumes/Remove" | "NodeVolumes/Remove" | "NodeVolumes/Fingerprint" => Some(BULK),
+        "Volumes/Remove" | "NodeVolumes/Remove" | "NodeVolumes/Release" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
         "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
         "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),
@@ -65,7 +65,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Doctor/EncryptNetwork" => Some(RESOLVE),
         // Longer than the calls to the manager that these make, whose errors say more.
         "Swarm/ReadCluster" => Some(CONTAINER),
-        "NodeVolumes/Create" => Some(CONTAINER),
+        "NodeVolumes/Create" | "NodeVolumes/ReportInventory" => Some(CONTAINER),
         "Standby/ReceiveSnapshot" => Some(VOLUME),
         path if path.starts_with("Networks/") || path.starts_with("Throughput/") => Some(CONTAINER),
         path if path.starts_with("Containers/") || path.starts_with("Volumes/") || path.starts_with("Files/") => Some(CONTAINER),

@@ -33,9 +33,10 @@ const EXAMINED_SLOTS: u64 = 1_000;
 /// the slot an image that it cannot run when its node returns.
 pub fn require_volume_architectures(state: &State, spec: &v1::ServiceSpec, chosen: &mut BTreeMap<&str, Option<&v1::Node>>) {
     let claims = (1..=spec.replicas.unwrap_or(1).min(EXAMINED_SLOTS)).flat_map(|slot| state.claims_of_slot(&spec.name, slot));
+    let has_volumes = spec.task.iter().any(|task| task.named_volumes().next().is_some() || task.binds().next().is_some());
+    let claims = claims.filter(|claim| has_volumes || !claim.target.is_empty());
     let mut architectures = claims.filter_map(|claim| architecture(state.node(claim.node()?)?));
-    let has_volumes = spec.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
-    if has_volumes && architectures.any(|name| chosen.get(name).is_some_and(Option::is_none)) {
+    if architectures.any(|name| chosen.get(name).is_some_and(Option::is_none)) {
         chosen.retain(|_, builder| builder.is_none());
     }
 }

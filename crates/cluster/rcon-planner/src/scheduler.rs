@@ -86,7 +86,7 @@ impl Group<'_, '_> {
         let deploy_ends_ms =
             || *deploy_end.get_or_init(|| volumes::deploy_ends_ms(self.state, self.template).filter(|end| *end > self.now_ms));
         let (is_sidecar, is_primary) = (sidecars::is_sidecar(self.template), self.ties.is_primary(self.template));
-        let may_be_bound = self.template.mode().is_global() || volumes::has_named_volumes(self.template);
+        let may_be_bound = self.template.mode().is_global() || volumes::has_volumes(self.state, self.template);
         let mut resolver = Resolver::new(batch.state, self.template);
         let mut placer: Option<Placer<'_>> = None;
         let mut cursor = batch.tables.queue.cursor(self.id, self.retry_addresses);

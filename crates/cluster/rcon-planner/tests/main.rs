@@ -20,6 +20,7 @@ mod sidecars;
 mod simulation;
 mod update_progress;
 mod updates;
+mod volume_binds;
 mod volume_commands;
 mod volume_groups;
 mod volume_identity;

@@ -96,7 +96,7 @@ fn a_forgotten_volume_whose_node_was_removed_before_the_upgrade_is_not_mounted_w
 #[test]
 fn a_service_gives_up_its_volumes_only_after_its_pins_have_become_claims() {
     for is_removed in [true, false] {
-        let mut cluster = Cluster::running(2, web(2).volume("local"));
+        let mut cluster = Cluster::with_copy_per_replica(2, web(2).volume("local"));
         cluster.store_as(WITH_PINS);
         cluster.upgrade();
         cluster.update(web(0).volume("local"));

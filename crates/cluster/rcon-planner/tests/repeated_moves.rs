@@ -24,9 +24,7 @@ fn commit_move(cluster: &mut Cluster, from: &str, to: u16) {
 
 /// Five nodes, with a replica on each of the first ones.
 fn running(replicas: u16) -> Cluster {
-    let mut cluster = Cluster::new(replicas);
-    cluster.create(web(replicas.into()).volume("local"));
-    cluster.run(10);
+    let mut cluster = Cluster::with_copy_per_replica(replicas, web(replicas.into()).volume("local"));
     (replicas + 1..=5).for_each(|node| cluster.add_node(node));
     cluster
 }

@@ -107,7 +107,7 @@ fn a_move_stops_the_slot_and_takes_all_its_volumes() {
     assert_eq!(cluster.copies(), ["data h1 obsolete", "data h2 web.1", "wal h1 obsolete", "wal h2 web.1"]);
 
     let again = cluster.begin_move("data", 2).unwrap();
-    assert_eq!((again.phase(), again.volumes.len()), (VolumeMovePhase::Committed, 2));
+    assert_eq!(again.phase(), VolumeMovePhase::Committed);
     ["data", "wal"].into_iter().for_each(|name| cluster.remove_volume(1, name));
     assert_eq!(cluster.copies(), ["data h2 web.1", "wal h2 web.1"]);
 }

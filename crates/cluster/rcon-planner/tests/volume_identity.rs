@@ -241,7 +241,7 @@ fn a_global_service_waits_for_the_files_of_a_volume_that_it_writes_to() {
         let mut cluster = Cluster::new(2);
         cluster.put_volume(1, "data", VolumeContent::Lost);
         cluster.create(global().volume(""));
-        assert_pending(&mut cluster, "`rconctl volume rm --node h1 data`");
+        assert_pending(&mut cluster, "`rconctl volume rm --force --node h1 data`");
         assert_eq!(cluster.nodes_of("web"), [2]);
         cluster.update(spec);
         cluster.run(120);

@@ -8,6 +8,7 @@ mod claim;
 mod cluster;
 mod copy;
 mod endpoint;
+mod fixed_address;
 mod handover;
 mod login;
 mod network;
@@ -37,6 +38,7 @@ pub use self::release::ReleaseRefusal;
 pub(crate) use self::{service::check_identity, stack::trim_releases};
 use crate::{
     ApplyError, Dirty, ObjectKey, State, TxnId,
+    allocate::FixedAddress,
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_OPERATIONS, MAX_TXN_BYTES},
@@ -205,6 +207,8 @@ pub(crate) struct Transition {
     releasing: Option<String>,
     /// The numbers and protocols of the ports that the services of that release name. No automatic port gets them.
     reserved_ports: BTreeSet<(u32, String)>,
+    /// The fixed addresses of the specifications that this transaction stores.
+    reserved_addresses: BTreeSet<FixedAddress>,
 }
 
 type Done = Result<v1::written::Object, Halt>;
@@ -221,6 +225,7 @@ impl Transition {
             released_secrets: BTreeSet::new(),
             releasing: None,
             reserved_ports: BTreeSet::new(),
+            reserved_addresses: BTreeSet::new(),
         }
     }
 

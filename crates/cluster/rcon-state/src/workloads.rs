@@ -10,6 +10,7 @@ use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 
 use crate::{
+    allocate::FixedAddress,
     certificates::Certificates,
     logins::Logins,
     secrets::{Secrets, references},
@@ -109,10 +110,14 @@ pub(crate) struct WorkloadIndex {
     /// By the current and the previous specification.
     pub(crate) secret_services: OrdSet<(SecretId, ServiceId)>,
     pub(crate) vips: OrdSet<(NetworkId, IpAddr)>,
+    /// By the current and the previous specification.
+    pub(crate) fixed_addresses: OrdSet<(FixedAddress, ServiceId)>,
     /// Published ports of all protocols and both modes.
     pub(crate) ports: OrdSet<(u32, ServiceId)>,
     /// By host and path.
     pub(crate) routes: OrdMap<(String, String), ServiceId>,
+    /// The paths that numbered slots bind, each with whether the mount is read-only.
+    pub(crate) bound_paths: OrdSet<(String, bool, ServiceId)>,
     /// The mesh ports of routes.
     pub(crate) route_ports: OrdMap<u32, ServiceId>,
     /// Services with ports or routes in the routing mesh.
@@ -224,8 +229,14 @@ impl WorkloadIndex {
         if let Some(stack) = stack_of(service) {
             set(&mut self.stack_services, (stack.to_owned(), id), present);
         }
+        for (path, read_only) in service.spec.iter().flat_map(v1::ServiceSpec::bound_paths) {
+            set(&mut self.bound_paths, (path, read_only, id), present);
+        }
         for secret in references(service).filter_map(v1::SecretReference::id) {
             set(&mut self.secret_services, (secret, id), present);
+        }
+        for address in service.spec.iter().chain(&service.previous_spec).flat_map(|spec| FixedAddress::all_of(spec.task.as_ref())) {
+            set(&mut self.fixed_addresses, (address, id), present);
         }
         for address in &service.addresses {
             let Ok(network) = NetworkId::from_slice(&address.network_id) else { continue };

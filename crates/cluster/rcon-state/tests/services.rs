@@ -1,6 +1,7 @@
 //! What the operations on services and tasks allocate, skip and refuse.
 
 mod firewall;
+mod fixed_addresses;
 mod policy;
 mod releases;
 mod saved_stacks;

@@ -236,15 +236,13 @@ pub enum EngineError {
         /// A path in it.
         file: String,
     },
-    /// A process could write to a volume between the last check of its files and their removal.
-    #[error("`{path}` in volume `{volume}` is busy: {reference}")]
-    VolumeBusy {
+    /// An export or a clone would show a state that the volume never had.
+    #[error("volume `{volume}` changed while it was read; the latest change was to `{latest}`")]
+    VolumeChangedWhileRead {
         /// The volume.
         volume: String,
         /// A path in it.
-        path: String,
-        /// Which process has it, and how.
-        reference: String,
+        latest: String,
     },
     /// No driver of that name.
     #[error("unknown volume driver `{0}`")]
@@ -365,7 +363,7 @@ impl EngineError {
             | Self::VolumeUsedSince(_)
             | Self::VolumeChanged { .. }
             | Self::VolumeOpenForWriting { .. }
-            | Self::VolumeBusy { .. }
+            | Self::VolumeChangedWhileRead { .. }
             | Self::Plugin { .. }
             | Self::NoLog(_)
             | Self::Replica(_)
@@ -441,8 +439,8 @@ impl EngineError {
             Self::VolumeChanged { .. } | Self::VolumeOpenForWriting { .. } => {
                 "stop whatever writes to the volume on its host, and run the same command again".into()
             }
-            Self::VolumeBusy { .. } => {
-                "on the volume's host, leave that directory, unmount it or stop the process; then run the same command again".into()
+            Self::VolumeChangedWhileRead { .. } => {
+                "use --pause, which pauses its containers meanwhile; stop any other process that writes to it".into()
             }
             Self::VolumeSetAside(name) => {
                 format!("`rconctl volume create {name}` on its host makes it a volume with these files, which can be exported or removed")

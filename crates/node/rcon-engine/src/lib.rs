@@ -73,8 +73,8 @@ pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
 pub use engine::migrate;
 pub use engine::{
-    AnonymousVolume, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, KeptFiles, PrunedVolumes,
-    ReadFiles, RemovalCondition, WaitCondition, directory_bytes, remove_directory,
+    AnonymousVolume, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, PrunedVolumes, ReadFiles,
+    WaitCondition, directory_bytes, remove_directory,
 };
 pub use error::EngineError;
 pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};

@@ -12,8 +12,8 @@ use std::{
 
 use bytes::Bytes;
 use rcon_engine::{
-    CreateRequest, Engine, EngineError, IncomingSnapshot, NetworkFiles, RemovalCondition, ReplicaInfo, ReplicaSettings, ReplicaSnapshot,
-    VolumeContent, VolumeRequest,
+    CreateRequest, Engine, EngineError, IncomingSnapshot, NetworkFiles, ReplicaInfo, ReplicaSettings, ReplicaSnapshot, VolumeContent,
+    VolumeRequest,
 };
 use rcon_types::{ContainerId, Mount};
 use rustix::fs::inotify;
@@ -338,7 +338,7 @@ fn append_after(reads: usize, data: PathBuf) -> oneshot::Receiver<io::Result<()>
 async fn a_write_of_the_host_during_a_conversion_fails_or_is_kept() {
     let Some(node) = Node::plain().await else { return };
     for to_plain in [false, true] {
-        // The engine reads a file for the fingerprint, for the copy and for the last check.
+        // The engine reads a file for the first check, for the copy and for the last check.
         for reads in 1..=3 {
             if to_plain { node.convert(&["data"]).await } else { node.engine.revert_volumes(ID).await }.unwrap();
             node.write("one");
@@ -349,23 +349,6 @@ async fn a_write_of_the_host_during_a_conversion_fails_or_is_kept() {
             assert_eq!((node.rows().as_str(), node.is_plain()), (expected, to_plain == outcome.is_ok()), "after {reads} reads");
             assert_eq!(shell(&node.path("volumes"), "ls -A"), "data\n");
         }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_conversion_deletes_files_that_the_host_has_mounted_elsewhere_for_writing() {
-    let Some(node) = Node::plain().await else { return };
-    for to_plain in [false, true] {
-        let convert = async || if to_plain { node.engine.revert_volumes(ID).await } else { node.convert(&["data"]).await };
-        // The second path ends like that of the engine's own mount.
-        for point in ["site", "docker/volumes/data/_data"] {
-            shell(&node.path(""), &format!("mkdir -p {point}; mount --no-mtab --bind volumes/data/_data {point}"));
-            let refused = convert().await;
-            shell(&node.path(""), &format!("umount --no-mtab {point}"));
-            assert!(refused.unwrap_err().to_string().contains(&format!("it is mounted at `{}`", node.path(point).display())));
-        }
-        convert().await.unwrap();
-        assert_eq!((node.rows().as_str(), node.is_plain()), ("one", to_plain));
     }
 }
 
@@ -381,16 +364,10 @@ async fn a_crash_during_the_last_check_of_a_conversion_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mounted_volume_is_removed_only_with_the_fingerprint_of_its_files() {
+async fn a_mounted_volume_is_removed_with_its_files_in_the_image() {
     let Some(node) = Node::plain().await else { return };
     node.convert(&["data"]).await.unwrap();
-    let condition =
-        async || RemovalCondition { generation: None, fingerprint: Some(node.engine.volume_fingerprint("data", None).await.unwrap()) };
-    let outdated = condition().await;
-    node.write("two");
-    assert!(matches!(node.engine.remove_volume_if("data", false, outdated).await, Err(EngineError::VolumeChanged { .. })));
-    assert_eq!(node.rows(), "two");
-    node.engine.remove_volume_if("data", false, condition().await).await.unwrap();
+    node.engine.remove_volume("data", false, None).await.unwrap();
     assert!(node.info().volumes.is_empty() && !node.data().exists());
 }
 

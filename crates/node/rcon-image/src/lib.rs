@@ -46,7 +46,7 @@ pub use layers::NewLayer;
 pub use limits::UnpackLimits;
 pub use omissions::Omissions;
 pub use owners::act_as_root_of;
-pub use pack::{Compressor, PackError, PackStyle, Packer, Packing, changed_files, is_opaque, names};
+pub use pack::{Compressor, PackError, PackStyle, Packer, Packing, is_opaque, names};
 pub use platform::{ParsePlatformError, Platform};
 pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest, has_no_tag};
 pub use repository::Repository;

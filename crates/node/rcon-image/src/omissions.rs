@@ -44,11 +44,6 @@ impl Omissions {
 
     pub(crate) fn add(&mut self, problem: &str, path: &[u8]) {
         let problem = if self.0.len() < PROBLEMS || self.0.contains_key(problem) { problem } else { "more was not kept" };
-        self.add_named(problem, path);
-    }
-
-    /// Names a problem however many others there are, because a program acts on it.
-    pub(crate) fn add_named(&mut self, problem: &str, path: &[u8]) {
         let (count, examples) = self.0.entry(problem.to_owned()).or_default();
         *count += 1;
         if examples.len() < EXAMPLES {
@@ -79,7 +74,5 @@ mod tests {
         assert_eq!(omissions.warnings(), ["lost: `./`, `a`, `b\\n` and 2 more"]);
         (0..1000).for_each(|number| omissions.add(&format!("{} {}", number / 5, printable(&[255; 255])), &[255; 4096]));
         assert!((serde_json::to_vec(&omissions.warnings()).unwrap().len() as u64) < REPORT_BYTES / 2 - 1024);
-        omissions.add_named("changed", b"e");
-        assert!(omissions.warnings().contains(&"changed: `e`".to_owned()));
     }
 }

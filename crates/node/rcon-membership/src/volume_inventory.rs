@@ -69,6 +69,20 @@ impl VolumeInventory {
         }
     }
 
+    /// As [`VolumeInventory::publish`], but it waits for as long as the scan takes.
+    ///
+    /// # Errors
+    /// When the managers cannot be told.
+    pub async fn confirm(&self) -> Result<(), Failure> {
+        let mut ticket = 0;
+        self.requested.send_modify(|requested| (ticket, *requested) = (*requested + 1, *requested + 1));
+        let is_served = self.served.subscribe().wait_for(|served| *served >= ticket).await.is_ok_and(|served| *served != u64::MAX);
+        if is_served && *self.ledger.validity().borrow() == Validity::Confirmed {
+            return Ok(());
+        }
+        Err(Failure::new(FailureKind::Unavailable, "this node could not report its volumes"))
+    }
+
     /// Reports whenever something has changed or a manager asks, for ever.
     pub async fn run(self) {
         let (mut requests, mut sets, mut validity) = (self.requested.subscribe(), self.ledger.watch(), self.ledger.validity());

@@ -113,17 +113,14 @@ impl Containers {
             asked.policy = policy::normalise(asked.policy)?;
             policy::labels::take(&mut asked.labels, &mut asked.policy)?;
         }
-        let named_volume = |mount: &v1::Mount| match &mount.source {
-            Some(v1::mount::Source::Volume(volume)) if !volume.name.is_empty() => Some(volume.name.clone()),
-            _ => None,
-        };
-        let volumes: std::collections::BTreeSet<String> = asked.mounts.iter().filter_map(named_volume).collect();
+        let is_named = |mount: &v1::Mount| matches!(&mount.source, Some(v1::mount::Source::Volume(volume)) if !volume.name.is_empty());
+        let has_named_volumes = asked.mounts.iter().any(is_named);
+        let warnings = Box::pin(self.service_volumes.check_mounts(&asked.mounts)).await?;
         let mut created = Box::pin(self.create_for(None, asked, options)).await?;
-        if !volumes.is_empty() {
-            let lookups = futures::future::join_all(volumes.iter().map(|name| self.service_volumes.warning(name)));
-            let (warnings, ()) = tokio::join!(lookups, self.inventory.publish());
-            created.warnings.extend(warnings.into_iter().flatten());
+        if has_named_volumes {
+            self.inventory.publish().await;
         }
+        created.warnings.extend(warnings);
         Ok(created)
     }
 

@@ -3,6 +3,7 @@
 mod claims;
 mod elsewhere;
 mod needed;
+mod task_mounts;
 
 use std::sync::Arc;
 
@@ -148,6 +149,11 @@ impl Volumes {
     /// Whether a volume of this host has a plugin or driver options.
     pub fn is_external(&self, name: &str) -> bool {
         self.engine.volume(name).is_ok_and(|volume| rcon_proto::volumes::is_external(&volume.record.driver, &volume.record.options))
+    }
+
+    /// Returns when the managers have stored the volumes as they are now.
+    pub async fn report_inventory(&self) -> Result<(), Failure> {
+        self.inventory.confirm().await
     }
 
     /// Returns the answer to a change when the managers know of it, so that the next command can rely on that.

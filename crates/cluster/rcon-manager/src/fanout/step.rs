@@ -191,6 +191,11 @@ impl Analysis<'_> {
             let after = self.states[1];
             self.own(ObjectKey::Service(id), after.nodes_of_service(id).map(|(node, _)| node));
         }
+        // The sessions ask their nodes about a new path.
+        let [old, new] = services.map(|service| {
+            service.into_iter().flat_map(|service| &service.spec).flat_map(|spec| spec.bound_paths()).collect::<BTreeSet<_>>()
+        });
+        self.audience.everyone |= !new.is_subset(&old);
         let addresses = services.into_iter().flatten().flat_map(|service| &service.addresses);
         for network in addresses.filter_map(|address| NetworkId::from_slice(&address.network_id).ok()) {
             let [old, new] = self.states.map(|state| addresses_on(state, [network].into_iter(), |_, service| service == id));

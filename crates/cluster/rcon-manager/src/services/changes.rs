@@ -32,6 +32,7 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
     }
     let decide = |state: &State, asked: &v1::ServiceSpec| -> Result<Option<Change>, Failure> {
         let spec = normalise(state, asked.clone())?;
+        rules::check_volumes(state, state, &spec, None)?;
         let status = rcon_planner::status_after(None, &spec, ServiceChange::Create, milliseconds(SystemTime::now()));
         let service = v1::Service { id: convert::id_bytes(id), spec: Some(spec.clone()), status: Some(status), ..v1::Service::default() };
         let ops = [Op::CreateService(service)].into_iter().chain(login_op(state, id, Some(&spec), login.as_ref())).collect();
@@ -60,6 +61,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
         if skip_unchanged && !service.is_retiring && service.spec.as_ref() == Some(&spec) {
             return Ok(login.map(|op| Change::new(vec![op])));
         }
+        rules::check_volumes(state, state, &spec, None)?;
         if force_update(Some(&spec)) <= force_update(service.spec.as_ref()) {
             spare_running_job(state, id, &spec, ServiceChange::Update)?;
         }
@@ -204,7 +206,7 @@ fn checked(
 ) -> Result<Change, Failure> {
     let mut relies_on: Vec<ObjectKey> = specs.iter().filter_map(|&(_, new)| new).flat_map(secret_keys).collect();
     relies_on.extend(specs.iter().filter_map(|&(old, _)| scheduled_job_key(state, &old?.name)));
-    if specs.iter().any(|&(old, new)| protection::is_involved(old, new)) {
+    if specs.iter().any(|&(old, new)| protection::is_involved(old, new) || rcon_planner::sidecars::is_involved(state, old, new)) {
         let mut preview = Preview::of(state);
         ops.iter().try_for_each(|op| preview.apply(op.clone()))?;
         let names: Vec<&str> = specs.iter().filter_map(|&(old, new)| Some(old.or(new)?.name.as_str())).collect();

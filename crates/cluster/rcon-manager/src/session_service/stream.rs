@@ -231,6 +231,10 @@ impl Session<'_> {
         if batch.after.node(self.node).is_none() {
             return self.refuse(&batch.after, permit);
         }
+        // Tasks wait for the report that the next beat asks for.
+        if batch.after.awaits_path_report(self.node) {
+            self.next_tick = Instant::now();
+        }
         let mut next = self.outbox.next(&batch, &self.feed, self.applied);
         if let Some(v1::SessionDown { down: Some(Down::Delta(delta)) }) = &mut next {
             delta.resume_token = resume_token(self.shared, delta.epoch, delta.revision).unwrap_or(0);
@@ -269,7 +273,9 @@ impl Session<'_> {
         self.told_interval = heartbeat_interval(&state);
         self.next_tick = Instant::now() + self.told_interval.duration();
         let interval_ms = self.told_interval.to_wire();
-        let wants_volume_report = state.awaits_volume_report(self.node) || state.unstored_copy_ids(self.node).next().is_some();
+        let wants_volume_report = state.awaits_volume_report(self.node)
+            || state.awaits_path_report(self.node)
+            || state.unstored_copy_ids(self.node).next().is_some();
         let beat = v1::Beat {
             applied_revision: self.outbox.complete(),
             seen_at: self.seen_at.clone(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
     Message, seeds,
-    services::STACK_LABEL,
+    services::{PRE_START_LABEL, RESTART_WITH_LABEL, STACK_LABEL},
     v1::{self, ObjectKind, ServiceChange, UpdateState, VerdictState},
 };
 use rcon_state::{State, image_of};
@@ -67,7 +67,9 @@ pub(super) fn plan(state: &State, desired: &Desired, now_ms: u64) -> Result<Plan
     let mut written: BTreeSet<&str> = specs().map(|(name, _)| name).collect();
     let mut absent = state.services_of_stack(&options.stack);
     absent.retain(|name, _| !written.contains(name));
-    let orphans: Vec<String> = absent.keys().filter(|_| !request.prune).map(|name| (*name).to_owned()).collect();
+    let step_owner = |name: &str| state.spec_named(name)?.labels.get(PRE_START_LABEL).map(String::as_str);
+    let is_removed = |name: &str| request.prune || step_owner(name).is_some_and(|owner| specs().any(|(other, _)| other == owner));
+    let orphans: Vec<String> = absent.keys().filter(|name| !is_removed(name)).map(|name| (*name).to_owned()).collect();
     let current = state.current_release(&options.stack);
     // The files of orphans were not read, but their values still run.
     let inherited = current.filter(|_| !orphans.is_empty()).and_then(|release| release.variables.as_ref());
@@ -81,7 +83,7 @@ pub(super) fn plan(state: &State, desired: &Desired, now_ms: u64) -> Result<Plan
     };
     let (mut plan, mut preview) = (Plan::new(&options.stack, release, now_ms), Preview::of(state));
     for (name, (_, service)) in absent {
-        if request.prune {
+        if is_removed(name) {
             plan.remove_service(name, service);
             written.insert(name);
         } else {
@@ -150,7 +152,9 @@ fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, binds: &Relat
         let failure = Failure::new(FailureKind::FailedPrecondition, format!("the image of service `{name}` has to be built"));
         return Err(failure.hint("deploy again, with --build").field("--image"));
     }
-    asked.task.get_or_insert_default().force_update = old.and_then(|old| old.task.as_ref()).map_or(0, |task| task.force_update);
+    let restarts = u64::from(follows_update(plan, state, &asked));
+    let force_update = old.and_then(|old| old.task.as_ref()).map_or(0, |task| task.force_update.saturating_add(restarts));
+    asked.task.get_or_insert_default().force_update = force_update;
     let notes = binds.replace(&mut asked)?;
     let spec = normalise(state, asked)?;
     let status = next_status(state, current, &spec, plan.now_ms);
@@ -173,6 +177,17 @@ fn plan_service(plan: &mut Plan, state: &State, desired: &Desired, binds: &Relat
         planned.needed_files = notes.needed_files;
     }
     Ok(())
+}
+
+/// Whether the plan replaces the tasks of a dependency with `restart: true`. Dependencies are planned first.
+fn follows_update(plan: &Plan, state: &State, spec: &v1::ServiceSpec) -> bool {
+    // Forcing a scheduled job would end its run.
+    let Some(names) = spec.labels.get(RESTART_WITH_LABEL).filter(|_| spec.schedule.is_empty()) else { return false };
+    let mut written = plan.change.services.iter().flat_map(|write| &write.spec);
+    written.any(|new| {
+        names.split(',').any(|name| name == new.name)
+            && state.spec_named(&new.name).is_some_and(|old| !new.has_same_work(old.task.as_ref(), old.endpoint.as_ref()))
+    })
 }
 
 /// None for a service that is left alone. A failed job runs again and a paused update resumes, also with an unchanged specification.

@@ -129,6 +129,9 @@ impl Plan {
     /// Applies the change to a copy of the state and checks the rules. A refused service is left out, so that further refusals are found.
     /// Returns the state after what is left, if that is accepted.
     pub fn check(&mut self, before: &State, unprotect: &[String]) -> Result<Option<State>, Failure> {
+        // A rollback returns to what has run before.
+        let asked = self.services().chain(&self.refusals).filter(|planned| planned.action() != ObjectAction::Remove);
+        let deployed: BTreeSet<String> = asked.filter(|_| self.has_kind(ReleaseKind::Deploy)).map(|planned| planned.name.clone()).collect();
         let mut broken_rules = 0;
         for _ in 0..CHECK_ROUNDS {
             self.describe_release();
@@ -138,7 +141,8 @@ impl Plan {
                 Ok(after) => {
                     let changed = self.services().filter(|planned| planned.action() != ObjectAction::Unchanged);
                     let changed: Vec<&str> = changed.map(|planned| planned.name.as_str()).collect();
-                    let Err((name, failure)) = rules::check(before, &after, &changed, unprotect) else {
+                    let checked = rules::check(before, &after, &changed, unprotect);
+                    let Err((name, failure)) = checked.and_then(|()| rules::check_deploy(before, &after, &changed, &deployed)) else {
                         let users = self.objects.iter().filter(|planned| planned.kind() == ObjectKind::Service);
                         let written = users.filter(|planned| planned.action() != ObjectAction::Unchanged);
                         let jobs = written.filter_map(|planned| scheduled_job_key(before, &planned.name));

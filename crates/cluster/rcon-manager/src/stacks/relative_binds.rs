@@ -237,7 +237,7 @@ impl<'a> RelativeBinds<'a> {
     /// False if all nodes that have looked at a path have found nothing.
     fn may_exist(&self, source: &str) -> bool {
         let Some(path) = tracked_path(source) else { return true };
-        let mut reported = self.state.reported_volumes(&path).peekable();
+        let mut reported = self.state.nodes().filter_map(|(id, _)| Some((id, self.state.reported_path(&path, id)?))).peekable();
         reported.peek().is_none()
             || reported.any(|(_, volume)| volume.content() != v1::VolumeContent::Absent)
             || self.changed_on(&path).is_some()

@@ -77,7 +77,8 @@ impl<'a> SlotPlanner<'a> {
                 0 if spec.drains_requests && !template.network_ids.is_empty() => INTERNAL_REQUEST_DRAIN_MS,
                 specified => specified,
             };
-            Some(drain_ms.saturating_add(u64::from(grace_s) * 1_000))
+            let timeouts = if spec.pre_stop.is_empty() { 1 } else { 2 };
+            Some(drain_ms.saturating_add(timeouts * u64::from(grace_s) * 1_000))
         };
         awaited.filter_map(|(_, old)| stop_ms(old)).max().unwrap_or(0)
     }
@@ -108,7 +109,8 @@ impl<'a> SlotPlanner<'a> {
         let can_overlap = |template: &v1::Template| {
             !template.network_ids.is_empty() && template.task.as_ref().is_some_and(|task| task.can_overlap(template.endpoint.as_ref()))
         };
-        listens && can_overlap(old_template) && can_overlap(new_template)
+        // The old task may write to an anonymous volume as late as at its stop signal.
+        listens && old.anonymous_volumes().is_empty() && can_overlap(old_template) && can_overlap(new_template)
     }
 
     /// Whether one of the tasks writes to a local volume of the other, or they may need the same port or the last place of one node.
@@ -125,10 +127,12 @@ impl<'a> SlotPlanner<'a> {
         volumes::excludes(context.state, old, new_template) || (may_share_node && (may_exceed_limit || share_port()))
     }
 
-    /// Whether the new task found no free address, and the old one holds an address on each of its networks.
+    /// Whether the new task found no free address, and the old one holds an address on each of its networks. A task that
+    /// waits for a fixed address always stops the old one: two services may swap theirs.
     fn needs_address_of(&self, new: &v1::Task, old: &v1::Task) -> bool {
         let found_none = new.state() == TaskState::Pending && lacks_address(new);
         let templates = self.context.state.template_of(new).zip(self.context.state.template_of(old));
-        found_none && templates.is_some_and(|(new, old)| new.network_ids.iter().all(|network| old.network_ids.contains(network)))
+        let frees_one = templates.is_some_and(|(new, old)| new.network_ids.iter().all(|network| old.network_ids.contains(network)));
+        found_none && (frees_one || self.context.state.has_fixed_address(new))
     }
 }

@@ -33,7 +33,7 @@ impl Orchestrator {
     /// So do those of sidecars and primaries, which keeps the others paired.
     fn removal_order(&self, context: &Context<'_>) -> Vec<Slot> {
         let mut slots: Vec<_> = self.census.slots.iter().filter(|(_, summary)| summary.occupied).collect();
-        if context.is_paired() || volumes::writes_local_volumes(context.template) {
+        if context.is_paired() || volumes::writes_local_volumes(context.state, context.template) {
             return slots.into_iter().rev().map(|(slot, _)| *slot).collect();
         }
         slots.sort_by_key(|(slot, summary)| (!summary.running, **slot));

@@ -204,6 +204,9 @@ impl<'a> SlotPlanner<'a> {
         if context.primaries.have_left(task) || (!task.primary_task_ids.is_empty() && context.is_draining(task) && !has_live_primary()) {
             return true;
         }
+        if volumes::lacks_anonymous_volume(context.state, task) {
+            return true;
+        }
         if context.spec.mode().is_global() {
             let still_belongs = |own: &v1::Template| {
                 constraint::satisfied(own.task.as_ref(), node) && volumes::has_recorded_volumes(context.state, own, node)

@@ -51,6 +51,9 @@ pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
             Binding::Volumes(_) | Binding::Blocked(_) => PendingReason::Volume,
         };
         let reason = match binding {
+            _ if lacks_address(task) && state.has_fixed_address(task) => {
+                task.status.as_ref().map(|status| PendingDetail { remedy: status.hint.clone(), ..waiting(status.error.clone()) })
+            }
             _ if lacks_address(task) => {
                 let remedy = address_remedies.entry(&task.template_id).or_insert_with(|| explainer.remedies().for_address());
                 task.status.as_ref().map(|status| waiting(format!("{}; {remedy}", status.error)))

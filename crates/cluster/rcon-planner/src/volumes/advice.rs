@@ -48,7 +48,7 @@ impl Advice<'_> {
                     &format!("volume `{name}` is missing on node {node}: its files are gone, or its file system is not mounted"),
                     format!(
                         "mount it, restore a backup with `rconctl volume import --node {node} {name} FILE`, or start empty with \
-                         `rconctl volume rm --node {node} {name}`; if the service empties it itself, give the mount's volume the label \
+                         `rconctl volume rm --force --node {node} {name}`; if the service empties it itself, give the mount's volume the label \
                          `{MAY_BE_EMPTY_LABEL}=true`"
                     ),
                 )
@@ -230,8 +230,10 @@ impl Advice<'_> {
         // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.
         let is_accepted = |target: &NodeId| super::begin_move(state, name, &node.to_string(), *target, 0).is_ok();
         let is_free = |target: &NodeId| {
+            let can_fill =
+                |there: &v1::NodeVolume| !there.has_data() || state.volume_copy(name, *target).is_some_and(super::moves::is_original);
             is_movable
-                && state.reported_volume(name, *target).is_none_or(|there| !there.has_data() && state.volume_copy(name, node).is_some())
+                && state.reported_volume(name, *target).is_none_or(|there| can_fill(there) && state.volume_copy(name, node).is_some())
                 && suits_others(target)
         };
         let target = targets.iter().copied().filter(is_free).take(TRIED_DESTINATIONS).find(is_accepted);

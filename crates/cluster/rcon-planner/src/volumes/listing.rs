@@ -3,7 +3,7 @@
 use rcon_proto::{
     binds::is_path,
     v1,
-    volumes::{OBSOLETE, UNFINISHED_MOVE},
+    volumes::{NODE_REMOVED, OBSOLETE, UNFINISHED_MOVE},
 };
 use rcon_state::{CopyState, State};
 use rcon_types::NodeId;
@@ -48,7 +48,7 @@ fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
         CopyState::Obsolete => OBSOLETE.to_owned(),
         CopyState::Incoming => UNFINISHED_MOVE.to_owned(),
         CopyState::Leaving { to } => format!("moving to {}", node_name(state, &copy.name, to)),
-        _ if state.node(node).is_none() => "node removed".to_owned(),
+        _ if state.node(node).is_none() => NODE_REMOVED.to_owned(),
         _ if is_down(state, node) => "node down".to_owned(),
         _ if !copy.external && state.is_copy_missing(copy) => "missing".to_owned(),
         _ => String::new(),

@@ -160,7 +160,9 @@ pub(super) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: N
     while let Some(copy) = copies.get(visited).copied() {
         let claims = state.claims_on(&copy.name, Some(node)).flat_map(|claim| state.claims_of_slot(&claim.service, claim.slot));
         for other in claims.filter(|claim| claim.node() == Some(node)).filter_map(|claim| state.volume_copy(&claim.name, node)) {
-            if !other.external && !copies.iter().any(|known| known.name == other.name) {
+            // A directory that no slot binds any more is not in the way of a move.
+            let is_bound = || state.claims_on(&other.name, Some(node)).any(|claim| mounting_template(state, claim).is_some());
+            if !other.external && (!is_path(&other.name) || is_bound()) && !copies.iter().any(|known| known.name == other.name) {
                 copies.push(other);
             }
         }

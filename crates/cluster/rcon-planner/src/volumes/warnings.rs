@@ -98,7 +98,8 @@ fn empty_replacement(
     let (_, old) = named_volumes(before).find(|(old, _)| old.target == mount.target)?;
     let exists = |name: &str| state.volume_copies(name).next().is_some() || state.reported_volumes(name).next().is_some();
     let is_new = named_volumes(before).all(|(_, old)| old.name != new.name);
-    let may_have_data = new.is_external() || new.name.contains("{{") || exists(&new.name);
+    let may_have_data =
+        spec.task.as_ref()?.seed(&mount.target).is_some() || new.is_external() || new.name.contains("{{") || exists(&new.name);
     (is_new && exists(&old.name) && !may_have_data).then(|| {
         format!(
             "service `{}` gets the new, empty volume `{}` in place of `{}`, which keeps any data; to use that again, change the name back",

@@ -95,7 +95,7 @@ impl Volume {
         };
         let Self { created_ms, copy_id, is_imported: imported, .. } = *self;
         let uses = self.uses.values().cloned().collect();
-        v1::NodeVolume { name: name.to_owned(), created_ms, content: content.into(), settings: 0, uses, copy_id, imported }
+        v1::NodeVolume { name: name.to_owned(), created_ms, content: content.into(), uses, copy_id, imported, ..Default::default() }
     }
 
     pub const fn store_id(&mut self, id: u64) {

@@ -23,7 +23,6 @@ enum Stage {
     /// Of the volume at this position in the plan.
     Copy(usize),
     Commit,
-    RemoveOriginal(usize),
     Cancel,
 }
 
@@ -40,7 +39,7 @@ impl World {
         self.edit_volumes(decision.edit);
         let stage = match decision.answer.phase() {
             VolumeMovePhase::Copy => Stage::WaitUntilUnused,
-            VolumeMovePhase::Committed => Stage::RemoveOriginal(0),
+            VolumeMovePhase::Committed => return Ok(()),
             VolumeMovePhase::Replicated => unreachable!("these episodes have no standbys"),
             VolumeMovePhase::Unrecorded => {
                 self.move_unrecorded(name, from, to);
@@ -71,7 +70,7 @@ impl World {
             let odds = if moving.stage == Stage::WaitUntilUnused { 100 } else { 24 };
             let next = match if faults { self.random.below(odds) } else { u64::MAX } {
                 0 => None,
-                1 if !matches!(moving.stage, Stage::RemoveOriginal(_)) => Some(Stage::Cancel),
+                1 => Some(Stage::Cancel),
                 2..12 => Some(moving.stage),
                 _ => self.advance_move(&mut moving),
             };
@@ -91,18 +90,6 @@ impl World {
                 moving.plan.volumes.iter().try_for_each(|volume| self.remove_attempts(&volume.name, to?, &[moving.plan.id]));
                 None
             }
-            (Stage::RemoveOriginal(position), _) => {
-                let (moved, from, to) = (moving.plan.volumes.get(position)?, from?, to?);
-                let has_arrived = self.hosts[&to].volumes.get(&moved.name).is_some_and(|copy| copy.created_ms == moved.created_ms);
-                if moved.generation.is_some() && !has_arrived {
-                    return None;
-                }
-                if self.hosts[&from].volumes.get(&moved.name).is_some_and(|original| Some(original.generation) == moved.generation) {
-                    self.host(from).remove_volume(&moved.name);
-                    self.publish_volumes(from);
-                }
-                Some(Stage::RemoveOriginal(position + 1))
-            }
             (Stage::Commit, _) => {
                 self.edit_volumes(end_move(&self.log.state, &moving.plan, true).ok()?);
                 let [from, to] = moving.nodes().map(|node| self.node_hosts[&node.unwrap()]);
@@ -112,7 +99,7 @@ impl World {
                         self.host(host).volumes.get_mut(&moved.name).into_iter().for_each(|volume| volume.is_given_up = is_given_up);
                     }
                 }
-                Some(Stage::RemoveOriginal(0))
+                None
             }
             (_, None) => Some(Stage::Cancel),
             (Stage::WaitUntilUnused, Some((from, _))) => {

@@ -27,6 +27,9 @@ impl Transition {
         if self.state.follows(Rule::PlacementCheck) && !self.fits_beside_others(node, &task, &template) {
             return Ok(());
         }
+        if self.state.follows(Rule::FixedPlaces) && !self.has_primaries(node, &template, &assign.primary_task_ids) {
+            return Ok(());
+        }
         let Some(devices) = self.free_devices(node, &template) else { return Ok(()) };
         let needs_claims = uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
         let claimant = Claimant { service: &template.service_name, slot: task.slot, node };
@@ -54,6 +57,9 @@ impl Transition {
         }
         task = v1::Task { assigned_ms: self.time_ms.max(1), status: Some(self.status(TaskState::Assigned)), devices, ..assigned };
         task.volumes = volumes.iter().filter_map(|volume| self.claim(claimant, volume)).collect();
+        if self.state.follows(Rule::FixedPlaces) {
+            task.primary_task_ids.clone_from(&assign.primary_task_ids);
+        }
         task.pinned_slot = needs_pin && pin.is_none();
         if task.pinned_slot {
             self.state.workloads.pins.insert((ids.service, task.slot), node);
@@ -81,6 +87,15 @@ impl Transition {
                 .generic
                 .keys()
                 .all(|kind| description.has_device_kind(kind) || fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
+    }
+
+    /// Whether `ids` has a task on the node for each primary of the template, in the order of their names, and no other.
+    fn has_primaries(&self, node: NodeId, template: &v1::Template, ids: &[bytes::Bytes]) -> bool {
+        let service_here = |id: &bytes::Bytes| {
+            let task = self.state.task(TaskId::from_slice(id).ok()?).filter(|task| task.assigned_ms != 0 && task.node() == Some(node))?;
+            Some(self.state.template_of(task)?.service_name.as_str())
+        };
+        template.task.iter().flat_map(v1::TaskSpec::primaries).map(Some).eq(ids.iter().map(service_here))
     }
 
     /// The CDI devices that a task of the template gets on a node; `None` if they are missing or reserved.
@@ -115,6 +130,9 @@ impl Transition {
     fn new_endpoints(&mut self, task: &v1::Task, template: &v1::Template) -> Result<Vec<v1::Endpoint>, Box<v1::TaskStatus>> {
         let pending = self.status(TaskState::Pending);
         let because = |error: String, hint: &str| Box::new(v1::TaskStatus { error, hint: hint.to_owned(), ..pending.clone() });
+        if let Some(awaited) = self.free_fixed_addresses(template) {
+            return Err(because(awaited, ""));
+        }
         let mut endpoints = Vec::new();
         let Ok(id) = TaskId::from_slice(&task.id) else { return Ok(endpoints) };
         let security = template.task.as_ref().and_then(|task| task.container.as_ref()?.security.as_ref());
@@ -126,7 +144,7 @@ impl Transition {
             else {
                 return Err(because(format!("network {network} was removed"), "update the service"));
             };
-            let free = self.free_addresses(network).ok().filter(|_| self.state.endpoint(endpoint_id(id, network)).is_none());
+            let free = self.task_addresses(network, template).ok().filter(|_| self.state.endpoint(endpoint_id(id, network)).is_none());
             let free = free.ok_or_else(|| {
                 because(format!("network `{name}` has no free address"), "run fewer tasks on it, or use a network with a larger --subnet")
             })?;

@@ -163,9 +163,11 @@ impl Transition {
     }
 
     /// All services give up their ports and routes before the first is stored, so those can pass between them in any order.
+    /// So can fixed addresses, which are checked when the last is stored.
     fn write_services(&mut self, writes: &[v1::ServiceWrite], subject: &mut Subject) -> Result<(), Halt> {
         let ports = writes.iter().flat_map(|write| &write.spec).flat_map(|spec| &spec.endpoint).flat_map(|endpoint| &endpoint.ports);
         self.reserved_ports = ports.map(|port| (port.published, port.protocol.clone())).collect();
+        writes.iter().flat_map(|write| &write.spec).for_each(|spec| self.reserve_fixed_addresses(spec));
         let mut updates = Vec::with_capacity(writes.len());
         for write in writes {
             *subject = service_subject(write);
@@ -182,6 +184,10 @@ impl Transition {
                 let (id, spec, status) = (write.service_id.clone(), write.spec.clone(), write.status.clone());
                 self.create_service(&v1::Service { id, spec, status, ..Default::default() })?;
             }
+        }
+        for write in writes {
+            *subject = service_subject(write);
+            self.check_fixed_addresses(convert::id("service_id", &write.service_id)?)?;
         }
         self.reserved_ports.clear();
         Ok(())

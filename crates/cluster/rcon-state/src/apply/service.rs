@@ -175,6 +175,7 @@ impl Transition {
         self.check_routes(id, &spec, &service.ports)?;
         service.routes_unconfirmed_ms = self.routes_unconfirmed_ms(id, &service);
         service.mesh_routes = self.allocate_route_ports(id, &spec, &service.ports)?;
+        self.reserve_fixed_addresses(&spec);
         let addresses = self.allocate_addresses(&service, &spec)?;
         let earlier = std::mem::replace(&mut service.addresses, addresses);
         service.template_id = convert::id_bytes(self.store_template(&service, &spec)?);
@@ -196,6 +197,9 @@ impl Transition {
             self.unpin_all(id);
         }
         self.write_service(id, Some(service));
+        if self.releasing.is_none() {
+            self.check_fixed_addresses(id)?;
+        }
         Ok(self.move_route_ports(id)?)
     }
 

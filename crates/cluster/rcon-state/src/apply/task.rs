@@ -51,6 +51,7 @@ impl Transition {
             pinned_slot: false,
             volumes: Vec::new(),
             devices: Vec::new(),
+            primary_task_ids: Vec::new(),
             ..asked.clone()
         };
         if names_template {

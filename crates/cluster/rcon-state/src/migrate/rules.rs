@@ -68,6 +68,9 @@ impl Rule {
 
     /// The newest rule that a node must know to be assigned the tasks of a template.
     pub(crate) fn needed_by(template: &v1::Template) -> Self {
+        if template.task.iter().any(|task| !task.primaries().is_empty()) {
+            return Self::FixedPlaces;
+        }
         if template.secrets().is_empty() { Self::Services } else { Self::Secrets }
     }
 }

@@ -61,6 +61,13 @@ impl NodeVolumesService {
 }
 
 impl NodeVolumesHandler for NodeVolumesService {
+    async fn report_inventory(
+        &self,
+        request: Request<v1::ReportInventoryRequest>,
+    ) -> Result<Response<v1::ReportInventoryResponse>, Status> {
+        reply(self.admit(&request).await?.0.report_inventory().await.map(|()| v1::ReportInventoryResponse {}))
+    }
+
     async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Result<Response<v1::VolumeView>, Status> {
         self.admit(&request).await?.create(request).await
     }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    os::{fd::AsFd, unix::fs::MetadataExt},
+    os::unix::fs::MetadataExt,
     path::Path,
     sync::Arc,
 };
@@ -13,19 +13,13 @@ use tokio::sync::oneshot;
 
 use crate::{
     archive::{ArchiveInput, ArchiveOutput, PieceWriter, output, unpack},
-    engine::{
-        Engine, Inner, blocking,
-        create::random,
-        files::packing,
-        now_ms,
-        volumes::{RemovalCondition, Volumes},
-    },
+    engine::{Engine, Inner, blocking, create::random, files::packing, now_ms, volumes::Volumes},
     error::EngineError,
     limits::BIND_READ,
     store::Change,
     volume::{
         Driver, Volume, VolumeInfo, VolumePaths, VolumeRecord, VolumeRequest, copy::clone_content, has_files, is_empty, is_mount_point,
-        remove_files, staging,
+        read_at_one_moment, remove_files, staging,
     },
 };
 
@@ -34,7 +28,7 @@ impl Engine {
     /// that have it are frozen meanwhile. Also yields what the archive lacks, once it is complete.
     ///
     /// # Errors
-    /// When there is none. What goes wrong later is the stream's last item.
+    /// When there is none. What goes wrong later, such as a change of a file, is the stream's last item.
     pub fn export_volume(
         &self,
         name: &str,
@@ -48,12 +42,10 @@ impl Engine {
         self.inner.tasks.spawn(rcon_spawn::boxed(async move {
             let writer = PieceWriter::new(pieces.clone());
             let exported = inner.while_mounted(held, pause, move |held| {
-                let data = held.data();
-                let root = std::fs::File::open(&data).map_err(EngineError::io("open", &data))?;
                 let sending = |error| EngineError::Io { action: "send", path: "the archive".into(), source: error };
                 let mut packer = Packer::new(Compressor::new(packing_as, writer).map_err(sending)?, PackStyle::Exact)
                     .without([format!("./{}", staging::STAGING)]);
-                packer.add_directory(root.as_fd(), b".").map_err(packing)?;
+                read_at_one_moment(held.name(), &held.data(), pause, |root| packer.add_directory(root, b".").map_err(packing))?;
                 let warnings = packer.warnings();
                 packer.finish().map_err(packing)?.finish().map(|_| warnings).map_err(sending)
             });
@@ -122,11 +114,7 @@ impl Engine {
             inner.mount_volume(&volume, holder).await?;
             let copied = match inner.calm(if pause { volume.holders() } else { BTreeSet::new() }).await {
                 Ok(calmed) => {
-                    let copy = move |to: &Path| {
-                        let data = held.data();
-                        let root = std::fs::File::open(&data).map_err(EngineError::io("open", &data))?;
-                        clone_content(root.as_fd(), to)
-                    };
+                    let copy = move |to: &Path| read_at_one_moment(held.name(), &held.data(), pause, |root| clone_content(root, to));
                     let copied = inner.fill_from(request, copy).await;
                     inner.wake(calmed).await;
                     copied
@@ -166,7 +154,7 @@ impl Inner {
         let is_others = matches!(outcome, Err(EngineError::VolumeHasFiles(_) | EngineError::VolumeInUse { .. }));
         if outcome.is_err() && !was_there && !is_others {
             // Nobody has seen more of it than its name.
-            if let Err(error) = self.remove_volume(&name, true, RemovalCondition::default()).await {
+            if let Err(error) = self.remove_volume(&name, true, None).await {
                 tracing::warn!(volume = %name, error = %error.failure(), "could not remove a volume whose import failed");
             }
         }

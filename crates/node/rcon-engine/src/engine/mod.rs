@@ -86,8 +86,8 @@ pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};
 use replaced_binds::ReplacedBinds;
 use table::Table;
 pub use usage::{DiskUsage, ImageUsage};
+pub use volumes::PrunedVolumes;
 use volumes::Volumes;
-pub use volumes::{KeptFiles, PrunedVolumes, RemovalCondition};
 pub use wait::WaitCondition;
 
 /// Where an engine keeps things and what it starts containers with.

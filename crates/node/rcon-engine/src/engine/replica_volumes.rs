@@ -24,18 +24,14 @@ use crate::{
         blocking,
         replica_upkeep::record,
         replicas::{on, sweep},
-        volumes::{KeptFiles, RemovalCondition},
     },
     error::EngineError,
     overlay::release,
     replica::{Contents, State, bind, is_mounted},
     store::Change,
     volume::{
-        VolumePaths, VolumeRecord, VolumeRequest,
-        copy::clone_content,
-        covers_files, exchange,
-        fingerprint::{self, Access},
-        is_empty, is_mount_point, mount_below, size_of, staging,
+        VolumePaths, VolumeRecord, VolumeRequest, copy::clone_content, covers_files, exchange, is_empty, is_mount_point, mount_below,
+        refuse_writers, size_of, staging, stamp::Stamp,
     },
 };
 
@@ -126,23 +122,18 @@ impl Inner {
     }
 
     /// Removes a volume, and then its files if they are in a replica. After a crash in between, those get a volume again.
-    pub(super) async fn remove_volume(
-        &self,
-        name: &VolumeName,
-        force: bool,
-        condition: RemovalCondition,
-    ) -> Result<Option<KeptFiles>, EngineError> {
-        let Some(id) = self.volumes.paths.marks(name).replica() else { return self.remove_directory_volume(name, force, condition).await };
+    pub(super) async fn remove_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
+        let Some(id) = self.volumes.paths.marks(name).replica() else { return self.remove_directory_volume(name, force, generation).await };
         // Taking the lock would end a stream.
         if let Some(holders) = self.volumes.table.get(name).map(|volume| volume.holders()).filter(|holders| !holders.is_empty()) {
             return Err(EngineError::VolumeInUse { volume: name.to_string(), users: self.names_of(holders) });
         }
         let opened = self.open_replica(id).await;
-        let removed = self.remove_directory_volume(name, force, condition).await;
+        let removed = self.remove_directory_volume(name, force, generation).await;
         // The volumes of a damaged image can be removed too.
         let Ok(contents) = opened else { return removed };
         if removed.is_err() {
-            return removed.and(Box::pin(self.attach_volumes(&contents)).await.map(|()| None));
+            return removed.and(Box::pin(self.attach_volumes(&contents)).await);
         }
         let name = name.clone();
         on(&contents, move |contents| contents.remove_volume(&name)).await.and(removed)
@@ -168,7 +159,7 @@ impl Inner {
         run(VolumePaths::refuse_inner_mounts).await?;
         let outcome = async {
             let (volumes, copied) = (self.volumes.clone(), names.clone());
-            let before = blocking(move || volumes.paths.fingerprints(copied)).await?;
+            let before = blocking(move || volumes.paths.stamps(copied)).await?;
             run(copy).await?;
             // No inventory sees a volume between its mark and its mount.
             let _changing = self.volumes.changing.lock().await;
@@ -253,15 +244,21 @@ impl VolumePaths {
         )))
     }
 
-    fn fingerprints(&self, names: BTreeSet<VolumeName>) -> Result<BTreeMap<VolumeName, u64>, EngineError> {
-        names.into_iter().map(|name| fingerprint::take(&name, &self.data(&name), Access::Exclusive).map(|taken| (name, taken))).collect()
+    fn stamps(&self, names: BTreeSet<VolumeName>) -> Result<BTreeMap<VolumeName, Stamp>, EngineError> {
+        names.iter().try_for_each(|name| refuse_writers(name, &self.data(name)))?;
+        names.into_iter().map(|name| Stamp::take(&self.data(&name)).map(|stamp| (name, stamp))).collect()
     }
 
     /// Puts the copies in place unless a process of the host has changed an original. None can write between the check and that.
-    fn commit_unchanged(&self, contents: &Contents, before: &BTreeMap<VolumeName, u64>, commit: Step) -> Result<(), EngineError> {
+    fn commit_unchanged(&self, contents: &Contents, before: &BTreeMap<VolumeName, Stamp>, commit: Step) -> Result<(), EngineError> {
         let names = before.keys().cloned().collect();
         self.while_hidden(&names, |hidden| {
-            before.iter().try_for_each(|(name, expected)| fingerprint::check(name, &hidden.data(name), *expected, Access::Exclusive))?;
+            for (name, stamp) in before {
+                refuse_writers(name, &hidden.data(name))?;
+                if let Some(latest) = stamp.change(&hidden.data(name))? {
+                    return Err(EngineError::VolumeChanged { volume: name.to_string(), latest });
+                }
+            }
             commit(hidden, contents, &names).and(hidden.attach(contents))
         })
     }

@@ -16,7 +16,7 @@ use super::{
     state::{IncomingSnapshot, ReplicaSnapshot, State},
     table::Replica,
 };
-use crate::{btrfs, error::EngineError, remove_tree::remove_tree, volume::fingerprint};
+use crate::{btrfs, error::EngineError, remove_tree::remove_tree, volume::refuse_writers};
 
 const STATE: &str = "state.json";
 
@@ -200,7 +200,7 @@ impl Contents {
     /// A file that is already open for writing would stay writable, and its later writes would be in no snapshot.
     fn make_read_only(&self, volumes: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
         self.set_read_only(true)?;
-        let checked = volumes.iter().try_for_each(|name| fingerprint::refuse_writers(name, &self.volume(name)));
+        let checked = volumes.iter().try_for_each(|name| refuse_writers(name, &self.volume(name)));
         checked.or_else(|refusal| self.set_read_only(false).and(Err(refusal)))
     }
 

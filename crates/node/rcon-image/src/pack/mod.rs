@@ -78,14 +78,6 @@ pub struct Packer<W: Write> {
     omissions: Omissions,
 }
 
-const CHANGED: &str = "files changed while they were read (--pause prevents that)";
-
-/// The files that changed while they were read, as these [warnings](Packer::warnings) of an archive list them.
-#[must_use]
-pub fn changed_files(warnings: &[String]) -> Option<&str> {
-    warnings.iter().find_map(|warning| warning.strip_prefix(CHANGED)?.strip_prefix(": "))
-}
-
 pub(crate) const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 fn unreadable(path: &[u8]) -> impl Fn(Errno) -> PackError + '_ {
@@ -187,15 +179,10 @@ impl<W: Write> Packer<W> {
         self.write(&header::encode(entry, extents))
     }
 
-    /// Notes what a backup lacks of a file or directory that has been read, and had `before` at the start.
-    fn note_omissions(&mut self, file: BorrowedFd<'_>, before: &Stat, path: &[u8]) {
-        if self.style != PackStyle::Exact {
-            return;
-        }
-        self.omissions.add_file_flags(file, path);
-        let version = |stat: &Stat| (stat.st_size, stat.st_mtime, stat.st_mtime_nsec);
-        if fstat(file).is_ok_and(|now| version(&now) != version(before)) {
-            self.omissions.add_named(CHANGED, path);
+    /// Notes what a backup lacks of a file or directory.
+    fn note_omissions(&mut self, file: BorrowedFd<'_>, path: &[u8]) {
+        if self.style == PackStyle::Exact {
+            self.omissions.add_file_flags(file, path);
         }
     }
 
@@ -274,7 +261,7 @@ impl<W: Write> Packer<W> {
             self.write(&header::encode(&marker, None))?;
         }
         self.add_content(directory, path, depth)?;
-        self.note_omissions(directory, &stat, path);
+        self.note_omissions(directory, path);
         Ok(())
     }
 
@@ -313,7 +300,7 @@ impl<W: Write> Packer<W> {
         if ranges.len() == EXTENTS {
             self.omissions.add("holes beyond the first million of a file are stored as zeros", path);
         }
-        self.note_omissions(file.as_fd(), &stat, path);
+        self.note_omissions(file.as_fd(), path);
         self.write(&vec![0; header::padding(written)])
     }
 

@@ -82,7 +82,7 @@ impl Volumes {
             if found.content == VolumeContent::Lost && !may_be_empty && found.missing_mount.is_none() {
                 let message = format!(
                     "volume `{name}` is missing on this node: its files are gone; import a backup, or start empty with \
-                     `rconctl volume rm {name}` there; {EMPTIED_ON_PURPOSE}"
+                     `rconctl volume rm --force {name}` there; {EMPTIED_ON_PURPOSE}"
                 );
                 return Err(self.published(Failure::new(FailureKind::NotFound, message)).await);
             }
@@ -175,7 +175,7 @@ pub(super) fn missing(name: &str, found: Option<&VolumeSummary>) -> Failure {
         }
     };
     let hint = if found.is_some_and(|found| found.missing_mount.is_some()) {
-        "mount it; if the disk is lost, remove the volume with `rconctl volume rm`"
+        "mount it; if the disk is lost, remove the volume with `rconctl volume rm --force`"
     } else {
         "`rconctl service ps --no-trunc` on a manager says how to restore it"
     };

@@ -116,7 +116,7 @@ impl Standbys<'_> {
             }
             if self.state.reported_volume(name, id).is_some() {
                 let host = super::host(self.state, record, Some(id));
-                return Err(format!("it has another volume `{name}`, which `rconctl volume rm --node {host} {name}` deletes"));
+                return Err(format!("it has another volume `{name}`, which `rconctl volume rm --force --node {host} {name}` deletes"));
             }
         }
         Ok(())

@@ -13,43 +13,13 @@ use std::{
 use rcon_types::VolumeName;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::{VolumePaths, kept::mark_to_keep};
-use crate::{
-    error::EngineError,
-    overlay::unmount,
-    volume::fingerprint::{self, Access},
-};
+use super::VolumePaths;
+use crate::error::EngineError;
 
 /// The target of the link that holds the name of a hidden directory. No volume can have this name.
 pub(super) const PLACEHOLDER: &str = ".being-checked";
 
 impl VolumePaths {
-    /// [`Self::doom`] unless the files have another fingerprint. They are checked while they are hidden.
-    ///
-    /// If a process can still change them, this says why, and marks them for [`Self::keep`].
-    pub(crate) fn doom_unchanged(&self, name: &VolumeName, expected: u64) -> Result<(PathBuf, Option<String>), EngineError> {
-        let is_in_image = self.marks(name).replica().is_some();
-        let doomed = self.hide(name)?;
-        let data = doomed.join("_data");
-        let checked = match fingerprint::check(name, &data, expected, Access::Exclusive) {
-            Err(busy @ EngineError::VolumeBusy { .. }) if !is_in_image => Ok(Some(busy.to_string())),
-            other => other.map(|()| None),
-        };
-        let detached = checked.and_then(|busy| {
-            // Files on another disk are not deleted in any case.
-            let is_elsewhere = unmount(&data)? || data.is_symlink();
-            let busy = busy.filter(|_| !is_elsewhere);
-            if busy.is_some() {
-                mark_to_keep(&doomed)?;
-            }
-            remove_placeholder(&self.dir(name)).map(|()| busy)
-        });
-        match detached {
-            Ok(busy) => Ok((doomed, busy)),
-            Err(error) => self.restore(name, &doomed).and(Err(error)),
-        }
-    }
-
     /// Runs `work` while other processes do not find the directories of these volumes. The paths that it gets lead to them.
     pub(crate) fn while_hidden(
         &self,

@@ -31,19 +31,14 @@ impl VolumePaths {
     }
 }
 
-/// Marks the files that a removal has found beneath the mount of an image for [`VolumePaths::keep`], and says why.
-pub(crate) fn spare_covered_files(doomed: &Path) -> Option<String> {
+/// Marks the files that a removal has found beneath the mount of an image for [`VolumePaths::keep`]. False if there are none.
+pub(crate) fn spare_covered_files(doomed: &Path) -> bool {
     let may_have_files =
         |dir: &Path| fs::read_dir(dir).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |mut entries| entries.next().is_some());
     let has_files = Marks::new(doomed.to_owned()).replica().is_some() && may_have_files(&doomed.join("_data"));
-    has_files.then(|| {
+    if has_files {
         // Only a crash would need the mark.
-        let _ = mark_to_keep(doomed);
-        "a process may have written files beneath the mount of the volume".to_owned()
-    })
-}
-
-pub(super) fn mark_to_keep(doomed: &Path) -> Result<(), EngineError> {
-    let mark = doomed.join(KEEP);
-    rcon_disk::Replace::file(&mark).write(b"").map_err(EngineError::io("write to", &mark))
+        let _ = rcon_disk::Replace::file(&doomed.join(KEEP)).write(b"");
+    }
+    has_files
 }

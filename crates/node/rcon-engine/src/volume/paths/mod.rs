@@ -266,16 +266,10 @@ pub(crate) fn is_empty(dir: &Path) -> Result<bool, EngineError> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        os::unix::fs::symlink,
-        process::{Command, Stdio},
-    };
+    use std::os::unix::fs::symlink;
 
     use super::{hidden::PLACEHOLDER, *};
-    use crate::volume::{
-        fingerprint::{self, Access},
-        tests::volume,
-    };
+    use crate::volume::tests::volume;
 
     fn here() -> (tempfile::TempDir, VolumePaths) {
         let dir = tempfile::tempdir().unwrap();
@@ -353,21 +347,17 @@ mod tests {
     }
 
     #[test]
-    fn the_files_that_a_process_is_inside_of_are_kept_after_a_crash() {
-        for inside in ["data", "data/_data"] {
-            let (_dir, paths) = here();
-            let name = volume("data").name;
-            make_data(&paths.dir(&name)).unwrap();
-            fs::write(paths.data(&name).join("file"), "text").unwrap();
-            let mut process = Command::new("cat").current_dir(paths.root.join(inside)).stdin(Stdio::piped()).spawn().unwrap();
-            let expected = fingerprint::take(&name, &paths.data(&name), Access::Shared).unwrap();
-            assert!(paths.doom_unchanged(&name, expected).unwrap().1.is_some(), "{inside}");
-            process.wait().unwrap();
-            paths.repair(&[]).unwrap();
-            let [kept] = &names(&paths)[..] else { panic!("{:?}", names(&paths)) };
-            assert_eq!(paths.kept().unwrap(), [paths.root.join(kept)]);
-            assert!(paths.root.join(kept).join("file").exists());
-        }
+    fn the_files_that_a_removal_has_spared_are_kept_after_a_crash() {
+        let (_dir, paths) = here();
+        let name = volume("data").name;
+        make_data(&paths.dir(&name)).unwrap();
+        paths.marks(&name).set_replica(Some(7)).unwrap();
+        fs::write(paths.data(&name).join("file"), "text").unwrap();
+        assert!(spare_covered_files(&paths.doom(&name).unwrap()));
+        paths.repair(&[]).unwrap();
+        let [kept] = &names(&paths)[..] else { panic!("{:?}", names(&paths)) };
+        assert_eq!(paths.kept().unwrap(), [paths.root.join(kept)]);
+        assert!(paths.root.join(kept).join("file").exists());
     }
 
     #[test]
