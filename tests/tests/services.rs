@@ -121,7 +121,9 @@ fn a_job_runs_to_completion_and_again_only_when_forced() {
     let shared = cluster.lab.directory().join("job");
     std::fs::create_dir(&shared).unwrap();
     let script = "mkdir /job/lock && echo done >> /job/log && sleep 0.2 && rmdir /job/lock";
-    let flags = format!("--mode replicated-job --replicas 3 --max-concurrent 1 --mount type=bind,src={},dst=/job", shared.display());
+    // A bind would put all tasks on one node.
+    let options = format!("volume-opt=type=none,volume-opt=o=bind,volume-opt=device={},volume-label=rcon.shared=true", shared.display());
+    let flags = format!("--mode replicated-job --replicas 3 --max-concurrent 1 --mount src=job,dst=/job,{options}");
     h1.line(&format!("service create -q --name batch {flags} {IMAGE} sh -c '{script}'")).unwrap();
     assert_eq!(wait_for_completions(&cluster, "batch", 3).len(), 3);
     assert!(h1.line("service ls --format {{.Replicas}}").unwrap().ends_with("(3/3 completed)"));

@@ -190,7 +190,9 @@ impl<'a> Trial<'a> {
         let remedies = commands_in(&reason);
         assert_eq!(remedies.len(), 2, "{reason}");
         self.follow(manager, remedies.choose(random).unwrap());
-        self.database.wait_for_task_after(&self.task.id);
+        if self.database.wait_for_task_after(&self.task.id).node != self.task.node {
+            self.remove_original();
+        }
         self.command(manager, &undrain);
     }
 
@@ -228,10 +230,15 @@ impl<'a> Trial<'a> {
             // The source gives up its volume when it becomes the standby.
             assert_eq!(self.cluster.rconctl("h1").wait_until_replicated("data").node, self.task.node);
         } else {
-            eventually("the original is removed", || self.cluster.rconctl("h1").line(&format!("volume rm --node {} data", self.task.node)));
+            self.remove_original();
         }
         let has_it = |host: &&str| self.cluster.rconctl(host).line("volume ls --quiet").unwrap().lines().any(|name| name == "data");
         assert_eq!(MANAGERS.into_iter().filter(has_it).collect::<Vec<_>>(), [route.destination]);
+    }
+
+    /// A move leaves it on the source.
+    fn remove_original(&self) {
+        eventually("the original is removed", || self.cluster.rconctl("h1").line(&format!("volume rm --node {} data", self.task.node)));
     }
 
     fn rejoin(&self, other: &str) {

@@ -19,7 +19,7 @@ fn a_tasks_container_has_its_name_labels_templates_and_host_port_and_goes_with_i
     }
     let cluster = cluster(1);
     let (h1, name) = (cluster.rconctl("h1"), "n".repeat(63));
-    let flags = "--mode global --env WHERE={{.Node.Hostname}} --mount target=/scratch --publish target=80,mode=host";
+    let flags = "--mode global --env WHERE={{.Node.Hostname}} --mount target=/scratch --mount target=/unused --publish target=80,mode=host";
     let command = ["--entrypoint", "sh -c", IMAGE, &format!("echo $WHERE >/scratch/index.html; sleep 0.5; httpd -h /scratch; {SERVER}")];
     h1.run(&[&["service", "create", "--detach", "--name", &name], &flags.split(' ').collect::<Vec<_>>()[..], &command].concat()).unwrap();
     let task = task_in(&cluster, &name, 1, TaskState::Running);
@@ -36,10 +36,14 @@ fn a_tasks_container_has_its_name_labels_templates_and_host_port_and_goes_with_i
     let page = cluster.lab.run("h1", &["busybox", "wget", "-qO-", &url]).unwrap().success().unwrap();
     assert_eq!(page.trim(), "h1");
 
-    assert_eq!(h1.rows(&["volume", "ls"]).unwrap().len(), 1);
+    assert_eq!(h1.rows(&["volume", "ls"]).unwrap().len(), 2);
     h1.run(&["service", "rm", &name]).unwrap();
     becomes_empty(&cluster, "h1", &["ps", "-aq"]);
-    becomes_empty(&cluster, "h1", &["volume", "ls", "-q"]);
+    eventually("only the volume that the task has written to is left", || {
+        let (all, kept) = (h1.line("volume ls -q")?, h1.line("volume ls -q --filter label=rcon.kept.target=/scratch")?);
+        ensure!(all == kept && kept.lines().count() == 1, "{all}");
+        Ok(())
+    });
 }
 
 #[test]
