@@ -4,6 +4,7 @@ mod database;
 mod firewall;
 mod helpers;
 mod rolling;
+mod slot_data;
 mod volume_move;
 
 use anyhow::ensure;

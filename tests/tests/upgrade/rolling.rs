@@ -6,7 +6,7 @@ use anyhow::ensure;
 use rcon_lab::{Binaries, Load};
 use rcon_tests::{Cluster, IMAGE, PREVIOUS_RELEASE, Programs, eventually, machine_can, older_build};
 
-use super::{HOSTS as MANAGERS, format_on, wait_for_migration};
+use super::{HOSTS as MANAGERS, format_on, slot_data::SlotData, wait_for_migration};
 use crate::services::SERVER;
 
 const WORKER: &str = "h4";
@@ -22,6 +22,7 @@ fn a_cluster_of_the_previous_release_is_upgraded_under_traffic_with_a_lost_leade
     let programs = NODES.map(|_| Programs::of(&release));
     let cluster = Cluster::hosts_with(programs.iter().map(Programs::host).collect());
     deploy(&cluster);
+    let slot_data = SlotData::create(&cluster, ["h3", WORKER]);
     let before = steady_containers(&cluster);
     let load = Load::start(&cluster.lab, &NODES.map(|host| cluster.url(host))).unwrap();
     let upgrade = |host: &str| {
@@ -60,6 +61,8 @@ fn a_cluster_of_the_previous_release_is_upgraded_under_traffic_with_a_lost_leade
     h1.wait_for_tasks("everywhere", 4);
     h1.line("service update --quiet --update-monitor 1s --no-resolve-image --env-add UPGRADED=1 tied").unwrap();
     assert_eq!(h1.wait_for_tasks("tied", 1)[0].node, WORKER);
+    slot_data.assert_kept();
+    assert_wireguard_keeps_its_port(&cluster);
     assert_undisturbed(&cluster, &before);
     let report = load.stop().unwrap();
     assert!(report.failed == 0 && report.succeeded > 0, "{report:#?}");
@@ -102,7 +105,7 @@ fn deploy(cluster: &Cluster) {
 /// Host, name, process and id of the containers that the test never stops.
 fn steady_containers(cluster: &Cluster) -> BTreeSet<String> {
     let on = |host| {
-        let ids = cluster.rconctl(host).line("ps -q --filter name=site --filter name=web --filter name=via-").unwrap();
+        let ids = cluster.rconctl(host).line("ps -q --filter name=^site --filter name=^web --filter name=^via-").unwrap();
         let format = "{{.Name}} {{.State.Pid}} {{.Id}}";
         let described = cluster.rconctl(host).line(&format!("container inspect --format '{host} {format}' {ids}")).unwrap();
         described.lines().map(str::to_owned).collect::<Vec<_>>()
@@ -134,6 +137,14 @@ fn assert_undisturbed(cluster: &Cluster, before: &BTreeSet<String>) {
         assert_new_container_reaches(cluster, network, server);
     }
     assert_eq!(&steady_containers(cluster), before);
+}
+
+/// Firewalls have opened the port that the cluster was created with, and not the default of a new cluster.
+fn assert_wireguard_keeps_its_port(cluster: &Cluster) {
+    for host in NODES {
+        let sockets = cluster.lab.run(host, &["ss", "-Hlun"]).unwrap().success().unwrap();
+        assert!(sockets.contains(":51820 ") && !sockets.contains(":2377 "), "{host}: {sockets}");
+    }
 }
 
 fn assert_new_container_reaches(cluster: &Cluster, network: &str, server: &str) {
