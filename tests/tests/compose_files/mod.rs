@@ -6,5 +6,6 @@ mod guards;
 mod hooks;
 mod keys;
 mod names;
+mod published;
 mod relative_binds;
 mod sidecars;

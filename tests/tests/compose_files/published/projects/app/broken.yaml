@@ -1,0 +1,4 @@
+services:
+  web:
+    post_start:
+      - command: "false"

@@ -1,0 +1,3 @@
+services:
+  setup:
+    command: "false"

@@ -1,0 +1,5 @@
+services:
+  wireguard:
+    healthcheck:
+      test: "false"
+      retries: 1
