@@ -23,7 +23,7 @@ const CLUSTER_PARTS: [(&str, &str); 16] = [
     ("soak", "soak::"),
     ("docker", "docker_api::"),
     ("build-seeds", "builds::differential::"),
-    ("builds", "builds::|compose::|install::"),
+    ("builds", "builds::|compose::|compose_files::published::|install::"),
     ("apps", "apps::"),
     ("packages", "package::"),
     ("vm", "vm::"),
