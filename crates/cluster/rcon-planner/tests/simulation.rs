@@ -4,9 +4,11 @@
 //! faults, in which an operator follows the messages of pending tasks, and at whose end every service must have converged.
 //! `RCON_TEST_LONG` runs a million steps. `RCON_SEED=N` repeats one episode and prints what happens; `RCON_SEED=N..M` runs a range.
 
+mod anonymous;
 mod bugs;
 mod commands;
 mod data;
+mod directories;
 mod disks;
 mod events;
 mod host;
@@ -16,6 +18,7 @@ mod operator;
 mod random;
 mod regressions;
 mod restores;
+mod situations;
 mod standby;
 mod worker;
 mod workloads;
@@ -23,18 +26,19 @@ mod world;
 
 use bugs::Bug;
 use invariants::Violation;
+use situations::{Seen, Situation};
 use workloads::Scenario;
 use world::World;
 
 const STEPS_PER_EPISODE: u64 = 500;
 
-/// Returns the number of steps.
-fn episode(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Result<u64, Violation> {
+/// Returns the number of steps, and what has happened in them.
+fn episode(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Result<(u64, Seen), Violation> {
     let mut world = World::new(seed, scenario, bug);
     let with_faults = (0..STEPS_PER_EPISODE).try_for_each(|_| world.random_event().and_then(|()| world.step(true)));
     let outcome = with_faults.and_then(|()| world.recover());
     world.note_records();
-    outcome.map(|()| world.steps)
+    outcome.map(|()| (world.steps, world.seen))
 }
 
 fn first_violation(scenario: Scenario, bug: Bug) -> Option<Violation> {
@@ -51,12 +55,15 @@ fn seeds(long_steps: u64) -> std::ops::Range<u64> {
 
 #[test]
 fn the_invariants_hold_under_random_commands_and_faults() {
-    let (mut steps, mut failures) = (0, Vec::new());
+    let (mut steps, mut seen, mut failures) = (0, Seen::new(), Vec::new());
     for seed in seeds(1_000_000) {
         // Shown only after a failure, also if that is a panic in the harness.
         println!("RCON_SEED={seed}");
         match episode(seed, Scenario::of_seed(seed), None) {
-            Ok(taken) => steps += taken,
+            Ok((taken, situations)) => {
+                steps += taken;
+                seen.extend(situations);
+            }
             Err(violation) => {
                 println!("{violation:?}");
                 failures.push(format!("RCON_SEED={seed}: {violation:?}"));
@@ -65,6 +72,8 @@ fn the_invariants_hold_under_random_commands_and_faults() {
     }
     println!("{steps} steps");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let missing: Vec<Situation> = Situation::ALL.into_iter().filter(|situation| !seen.contains(situation)).collect();
+    assert!(missing.is_empty() || std::env::var_os("RCON_SEED").is_some(), "no episode has had {missing:?}");
 }
 
 #[test]
@@ -78,6 +87,14 @@ fn the_simulation_finds_planted_bugs() {
         (Scenario::Volumes, Bug::OmitsVolumes, invariants::NO_SPINNING),
     ] {
         let found = first_violation(scenario, bug);
+        assert_eq!(found.as_ref().map(|violation| violation.invariant), Some(invariant), "{bug:?}: {found:?}");
+    }
+}
+
+#[test]
+fn the_simulation_fails_if_nodes_misreport_anonymous_volumes() {
+    for (bug, invariant) in [(Bug::SkipsLastCheck, invariants::KEEPS_CHANGES), (Bug::ReportsAllAsChanged, invariants::UNCHANGED_IS_FREE)] {
+        let found = first_violation(Scenario::Anonymous, bug);
         assert_eq!(found.as_ref().map(|violation| violation.invariant), Some(invariant), "{bug:?}: {found:?}");
     }
 }

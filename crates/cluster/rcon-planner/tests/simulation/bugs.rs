@@ -28,6 +28,10 @@ pub enum Bug {
     SwapsClaims,
     /// A prune removes every volume that no container has.
     PrunesUnasked,
+    /// The last status of a task does not say what it has written as it stopped.
+    SkipsLastCheck,
+    /// Every anonymous volume counts as changed.
+    ReportsAllAsChanged,
 }
 
 impl Bug {
@@ -43,6 +47,17 @@ impl Bug {
                 claims.filter(|claim| claim.name == PER_REPLICA && claim.slot <= 2).for_each(|claim| claim.slot = 3 - claim.slot);
             }),
             _ => {}
+        }
+    }
+
+    pub fn corrupt_reports(self, reports: &mut [Op]) {
+        for op in reports {
+            let Op::ReportTask(v1::TaskReport { status: Some(status), .. }) = op else { continue };
+            match self {
+                Self::SkipsLastCheck if status.state().is_finished() => status.anonymous_volumes.clear(),
+                Self::ReportsAllAsChanged => status.anonymous_volumes.iter_mut().for_each(|volume| volume.is_changed = true),
+                _ => {}
+            }
         }
     }
 

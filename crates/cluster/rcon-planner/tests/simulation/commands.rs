@@ -1,7 +1,8 @@
 //! What users do to services, secrets and volumes.
 
-use rcon_planner::{status_after, volumes};
+use rcon_planner::{sidecars, status_after, volumes};
 use rcon_proto::{
+    binds::is_path,
     convert::id_bytes,
     v1::{self, ServiceChange, op::Op},
 };
@@ -11,26 +12,50 @@ use super::{
     bugs::Bug,
     data::slots_of,
     host::{Host, Volume},
-    workloads::{PER_REPLICA, SECRET, VOLUMES, Workload, first_name, other_name},
+    situations::Situation,
+    workloads::{ONE_SHOT, PATHS, PER_REPLICA, SECRET, SHARED_PATH, Scenario, VOLUMES, Workload, first_name, other_name},
     world::World,
 };
 use crate::harness::{log::node_id, specs::Spec};
 
 impl World {
-    /// The first deployment. Now and then the database's files have been imported before it.
+    /// The first deployment. Now and then the files of the database or of the shared directory are on a host before it.
     pub fn deploy(&mut self) {
         self.rotate_secret();
         if self.random.one_in(3) {
             let number = self.random_host(|_| true).unwrap();
-            self.import("data", number).unwrap();
-            self.data.keep_imported("data", self.hosts[&number].volumes["data"].files.unwrap());
+            if self.scenario.has_named_volumes() {
+                self.import("data", number).unwrap();
+                self.data.keep_imported("data", self.hosts[&number].volumes["data"].files.unwrap());
+            } else {
+                self.copy_directory(SHARED_PATH, number).unwrap();
+            }
+        }
+        if self.data.has_copy_per_replica {
+            self.claim_copy_per_replica();
         }
         for workload in &self.workloads.clone() {
             self.create_service(workload, false);
         }
     }
 
+    /// The claims that releases up to format 7 made for two replicas.
+    fn claim_copy_per_replica(&mut self) {
+        let mut edit = v1::EditVolumes::default();
+        for number in [1, 2] {
+            let (name, node_id, service) = (PER_REPLICA.to_owned(), id_bytes(node_id(number)), "store".to_owned());
+            let claim = v1::VolumeClaim { service: service.clone(), slot: number.into(), ..Default::default() };
+            edit.claims.push(v1::VolumeClaim { name: name.clone(), node_id: node_id.clone(), ..claim });
+            edit.copies.push(v1::VolumeCopy { name, node_id, hostname: format!("h{number}"), creator: service, ..Default::default() });
+        }
+        self.apply(vec![Op::EditVolumes(edit)]);
+    }
+
+    /// As in a manager, a sidecar is refused without its primary.
     pub fn create_service(&mut self, workload: &Workload, is_renamed: bool) {
+        if workload.spec.0.task.iter().flat_map(v1::TaskSpec::primaries).any(|name| self.log.state.service_by_name(name).is_none()) {
+            return;
+        }
         let mut spec = Spec(workload.spec.0.with_secret_version(SECRET, self.log.state.secret(SECRET).unwrap().data_version));
         if let Some(name) = self.fixed_names.get(&workload.spec.0.name) {
             spec = spec.named(name);
@@ -66,7 +91,7 @@ impl World {
                 // With a bad image, the update may be rolled back.
                 (ServiceChange::Update, if self.random.one_in(3) { spec.image("crash") } else { spec })
             }
-            (8, _) => {
+            (8, _) if sidecars::of_primary(&self.log.state, &spec.0.name).next().is_none() => {
                 self.note(|| format!("service rm {}", spec.0.name));
                 self.log.apply(vec![Op::RemoveService(service.id)]);
                 let is_renamed = may_be_renamed && self.random.one_in(2);
@@ -75,6 +100,8 @@ impl World {
                 }
                 return;
             }
+            // An exit with 0 is a failure after a task that kept running.
+            _ if spec.0.name == ONE_SHOT => (ServiceChange::Update, spec.image(self.random.pick(&["batch", "missing", "crash"])).forced()),
             _ => (ServiceChange::Update, spec.image(self.random.pick(&["v1", "v2", "v3", "v4", "missing", "crash", "batch", "unhealthy"]))),
         };
         self.update_service(change, spec);
@@ -107,7 +134,8 @@ impl World {
     /// A command that no message has asked for. It may well be refused.
     pub fn random_volume_command(&mut self) {
         let Some(number) = self.random_host(Host::is_connected) else { return };
-        let (name, node) = (self.random.pick(&VOLUMES), node_id(self.hosts[&number].node));
+        let Some(name) = self.random_volume() else { return };
+        let (name, node) = (name.as_str(), node_id(self.hosts[&number].node));
         let holder = self.random_host(|host| host.volumes.contains_key(name)).filter(|_| self.random.one_in(2));
         let from = holder.map(|number| format!("h{number}")).unwrap_or_default();
         if self.log.state.node(node).is_none() {
@@ -116,11 +144,20 @@ impl World {
         let outcome = match self.random.below(10) {
             0 => self.forget(v1::ForgetVolumeRequest { volume: name.into(), from_node: from, ..Default::default() }),
             1 => self.adopt(name, node, &from),
+            2..6 if is_path(name) => self.copy_directory(name, number).and_then(|()| self.adopt(name, node, &from)),
             2 => self.import(name, number).and_then(|()| self.adopt(name, node, &from)),
-            3 => self.remove_volume(name, number),
+            3 if self.scenario.has_named_volumes() => self.remove_volume(name, number),
             _ => self.begin_move(name, &from, node),
         };
         self.note(|| format!("{outcome:?}"));
+    }
+
+    fn random_volume(&mut self) -> Option<String> {
+        match self.scenario {
+            Scenario::Anonymous => self.random.choose(self.log.state.all_volume_copies().map(|(_, copy)| copy.name.clone())),
+            Scenario::Binds => Some(self.random.pick(&PATHS).to_owned()),
+            _ => Some(self.random.pick(&VOLUMES).to_owned()),
+        }
     }
 
     /// Restores a backup of the files, into a volume that is new or empty.
@@ -155,6 +192,7 @@ impl World {
         self.note(|| format!("volume adopt --from '{from}' {name} {node}"));
         let decision = volumes::adopt(&self.log.state, name, node, from)?;
         self.apply(vec![Op::EditVolumes(decision.edit)]);
+        self.seen.extend(is_path(name).then_some(Situation::DirectoryAdopted));
         let number = self.node_hosts[&node];
         let adopted = self.host(number).volumes.get_mut(name).and_then(|volume| {
             volume.is_given_up = false;
@@ -173,6 +211,7 @@ impl World {
         let decision = volumes::forget(&self.log.state, &request)?;
         self.apply(vec![Op::EditVolumes(decision.edit)]);
         self.give_up(&request.volume, &decision.answer, None);
+        self.changes.give_up(&slots_of(&decision.answer, &self.fixed_names));
         // The operator has chosen to start empty without waiting for the nodes that have not reported their volumes.
         let state = &self.log.state;
         if !state.volume_copies(&request.volume).any(|(_, copy)| copy.is_current()) {
@@ -221,7 +260,9 @@ impl World {
             let names = [format!("h{number}"), node_id(self.hosts[&number].node).to_string()];
             if let Some(volume) = self.hosts.get_mut(&number).unwrap().volumes.get_mut(name) {
                 // Another replica may have claimed the same files under the host's new id.
-                volume.is_given_up = name != PER_REPLICA || answer.obsolete_nodes.iter().any(|node| names.contains(node));
+                let is_meant = !self.data.is_per_replica(name) || answer.obsolete_nodes.iter().any(|node| names.contains(node));
+                // Nothing identifies a directory without marks once its host has joined again.
+                volume.is_given_up = is_meant && volume.is_marked();
                 volume.files.into_iter().for_each(|files| self.data.discard(files.id));
             }
         }

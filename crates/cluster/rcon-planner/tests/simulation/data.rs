@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::v1;
+use rcon_proto::{binds::is_path, v1};
 use rcon_types::TaskId;
 
 use super::{
     host::{Files, Hosts, Volume},
-    invariants::{NEVER_EMPTY, ONE_WRITER, RIGHT_COPY, STOP_FIRST, Violation, require},
+    invariants::{NEVER_EMPTY, ONE_COPY, ONE_WRITER, RIGHT_COPY, STOP_FIRST, Violation, require},
+    situations::{Seen, Situation},
     worker::Worker,
     workloads::{PER_REPLICA, first_name},
 };
@@ -45,11 +46,22 @@ pub struct Data {
     separated: BTreeSet<Use>,
     /// How many commands have changed which copy of a volume is the right one.
     commands: BTreeMap<String, u64>,
+    /// The volumes of which a command has ever given slots different copies.
+    split: BTreeSet<String>,
+    /// Whether the episode has begun with a copy of [`PER_REPLICA`] for each replica.
+    pub has_copy_per_replica: bool,
+    /// A restored cluster does not wait for the copies on nodes that are down.
+    was_restored: bool,
     last_id: u64,
 }
 
-fn slot_of(worker: &Worker) -> String {
+pub fn slot_of(worker: &Worker) -> String {
     worker.task.slot_name(first_name(&worker.template.service_name))
+}
+
+fn running(hosts: &Hosts) -> impl Iterator<Item = (u16, TaskId, &Worker)> {
+    let workers = hosts.iter().flat_map(|(number, host)| host.workers.iter().map(move |(id, worker)| (*number, *id, worker)));
+    workers.filter(|(.., worker)| worker.is_running())
 }
 
 /// The slots in a command's answer, under the first names of their services. A name that a service no longer takes is left out.
@@ -80,14 +92,19 @@ impl Data {
         self.unclaimed.extend(self.imported.filter(|id| volume.files.is_some_and(|files| files.id == *id)));
     }
 
+    pub fn is_per_replica(&self, name: &str) -> bool {
+        self.has_copy_per_replica && name == PER_REPLICA
+    }
+
     /// Makes files count that no task has written.
     fn keep(&mut self, name: &str, files: Files) {
         self.kept.insert(files.id, name.to_owned());
     }
 
     /// Checks the containers that have started, and lets all that run write.
-    pub fn check_and_write(&mut self, hosts: &mut Hosts) -> Result<(), Violation> {
+    pub fn check_and_write(&mut self, hosts: &mut Hosts, seen: &mut Seen) -> Result<(), Violation> {
         self.check_overlaps(hosts)?;
+        self.check_sharing(hosts, seen)?;
         for (number, host) in hosts {
             for (id, worker) in host.workers.iter_mut().filter(|(_, worker)| worker.is_running()) {
                 let is_new_run = std::mem::take(&mut worker.is_new_run);
@@ -97,6 +114,9 @@ impl Data {
                     let is_excused = self.excused.contains(&(*id, *number, name.clone()));
                     if is_new_run && !is_excused {
                         self.check_start(&key, volume, &format!("task {id} on h{number}"))?;
+                        if is_path(name) && matches!(self.expected.get(&key), Some(Expected::Exactly(files)) if files.writes > 0) {
+                            seen.insert(Situation::DirectoryFoundAgain);
+                        }
                         // It had no files that could be mistaken for the right ones.
                         volume.is_given_up = false;
                     }
@@ -130,9 +150,9 @@ impl Data {
         };
         let may_be_empty = match expected {
             Some(Expected::Exactly(_)) => false,
-            Some(Expected::Something(id)) => name == PER_REPLICA && went_to_another_slot(*id),
+            Some(Expected::Something(id)) => self.is_per_replica(name) && went_to_another_slot(*id),
             Some(Expected::Anything) => true,
-            None => name == PER_REPLICA || !self.kept.iter().any(|(id, kept)| kept == name && !is_separate(*id)),
+            None => self.is_per_replica(name) || !self.kept.iter().any(|(id, kept)| kept == name && !is_separate(*id)),
         };
         require(volume.files.is_some() || may_be_empty, NEVER_EMPTY, details)?;
         let is_right = match (expected, volume.files) {
@@ -143,12 +163,9 @@ impl Data {
     }
 
     fn check_overlaps(&self, hosts: &Hosts) -> Result<(), Violation> {
-        let running = || {
-            let workers = hosts.iter().flat_map(|(number, host)| host.workers.iter().map(move |(id, worker)| (*number, *id, worker)));
-            workers.filter(|(.., worker)| worker.is_running())
-        };
-        for (host, id, new) in running().filter(|(.., worker)| worker.is_new_run) {
-            for (other_host, other_id, other) in running().filter(|(_, other_id, other)| *other_id != id && slot_of(other) == slot_of(new))
+        for (host, id, new) in running(hosts).filter(|(.., worker)| worker.is_new_run) {
+            for (other_host, other_id, other) in
+                running(hosts).filter(|(_, other_id, other)| *other_id != id && slot_of(other) == slot_of(new))
             {
                 let details = || format!("{}: task {id} starts on h{host}, task {other_id} runs on h{other_host}", slot_of(new));
                 for (name, writes) in &new.mounts {
@@ -161,6 +178,27 @@ impl Data {
                 // A node restarts a task in place when it cannot know whether that has been replaced.
                 let is_cut_off = [new, other].iter().any(|worker| worker.is_abandoned || worker.was_restarted());
                 require(!stops_first || (host != other_host && is_cut_off), STOP_FIRST, details)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A named volume that nothing writes to may have the same files on several nodes, so its readers are left out.
+    fn check_sharing(&self, hosts: &Hosts, seen: &mut Seen) -> Result<(), Violation> {
+        let uses = |(host, id, worker): (u16, TaskId, &Worker), name: &str| {
+            worker.mounts.iter().any(|(own, writes)| own == name && (*writes || is_path(name)))
+                && !self.excused.contains(&(id, host, name.to_owned()))
+        };
+        let is_single = |name: &str| !self.was_restored && !self.split.contains(name) && !self.is_per_replica(name);
+        for first @ (host, id, new) in running(hosts).filter(|(.., worker)| worker.is_new_run) {
+            for (name, _) in new.mounts.iter().filter(|(name, _)| is_single(name) && uses(first, name)) {
+                for (other_host, other_id, other) in running(hosts).filter(|other| other.1 != id && uses(*other, name)) {
+                    let details = || format!("{name}: task {id} starts on h{host}, task {other_id} runs on h{other_host}");
+                    require(host == other_host, ONE_COPY, details)?;
+                    let is_replica = other.task.service_id == new.task.service_id;
+                    seen.extend((is_path(name) && !is_replica).then_some(Situation::ServicesShareDirectory));
+                    seen.extend((!is_path(name) && is_replica).then_some(Situation::ReplicasShareVolume));
+                }
             }
         }
         Ok(())
@@ -204,6 +242,7 @@ impl Data {
 
     /// Notes that a command has given these slots the files, or none, while other slots keep their copy.
     pub fn separate(&mut self, name: &str, slots: &[String], files: Option<Files>) {
+        self.split.insert(name.to_owned());
         for key in slots.iter().map(|slot| (name.to_owned(), slot.clone())) {
             self.expected.insert(key.clone(), files.map_or(Expected::Anything, Expected::Exactly));
             self.separated.insert(key);
@@ -228,6 +267,7 @@ impl Data {
 
     /// Notes that the cluster has gone back to a backup. Returns the volumes of which it does not know the last commands.
     pub fn restored(&mut self, backup: &Self) -> BTreeSet<String> {
+        self.was_restored = true;
         let changed: BTreeSet<String> =
             self.commands.iter().filter(|(name, count)| backup.commands.get(*name) != Some(*count)).map(|(name, _)| name.clone()).collect();
         for (key, expected) in &mut self.expected {

@@ -64,7 +64,7 @@ impl World {
                 self.note(|| "backup".to_owned());
                 self.backup = Some((self.log.state.clone(), self.data.clone()));
             }
-            143..145 => self.restore(),
+            143..145 if self.scenario.has_named_volumes() => self.restore(),
             145..160 => self.random_volume_command(),
             160..172 => return self.follow_advice(true),
             172..188 if self.scenario == Scenario::Disks => return self.disk_event(number),
@@ -142,7 +142,8 @@ impl World {
         self.note(|| format!("h{number} loses power"));
         let host = self.hosts.get_mut(&number).unwrap();
         host.power_off(self.now_ms);
-        if let Some((name, volume)) = self.random.choose(&mut host.volumes).filter(|_| self.random.one_in(4)) {
+        let marked = host.volumes.iter_mut().filter(|(_, volume)| volume.is_marked());
+        if let Some((name, volume)) = self.random.choose(marked).filter(|_| self.random.one_in(4)) {
             let (name, files) = (name.clone(), volume.files.take());
             (volume.is_lost, volume.generation) = (true, volume.generation + 1);
             files.into_iter().for_each(|files| self.data.discard(files.id));

@@ -1,9 +1,15 @@
 //! A model host: its connection to the managers, its volumes with their contents, and a worker for each task.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use rcon_agent::tasks::{Action, Assigned, Assignment, Occupant};
-use rcon_proto::v1::{self, VolumeContent, op::Op};
+use rcon_proto::{
+    binds::is_path,
+    v1::{self, VolumeContent, op::Op},
+};
 use rcon_state::State;
 use rcon_types::TaskId;
 
@@ -24,8 +30,10 @@ pub struct Files {
     pub writes: u64,
 }
 
+/// A volume, or a directory that tasks bind.
 #[derive(Debug, Clone)]
 pub struct Volume {
+    /// Of a directory: when its host made the marks that it keeps beside it, or 0.
     pub created_ms: u64,
     pub files: Option<Files>,
     pub generation: u64,
@@ -62,6 +70,8 @@ pub struct Host {
     pub last_heartbeat_ms: u64,
     pub volumes: BTreeMap<String, Volume>,
     pub workers: BTreeMap<TaskId, Worker>,
+    /// The paths that the managers have asked its daemon to report.
+    pub bound_paths: BTreeSet<String>,
     /// The last report of its volumes that was acknowledged, and one that is on its way.
     pub stored_report: Option<v1::ReportVolumesRequest>,
     pub sent_report: Option<v1::ReportVolumesRequest>,
@@ -83,6 +93,15 @@ impl Volume {
             copy_id: 0,
             is_imported: false,
         }
+    }
+
+    /// A directory that no task with a claim has used.
+    pub const fn unmarked() -> Self {
+        Self::new(0)
+    }
+
+    pub const fn is_marked(&self) -> bool {
+        self.created_ms != 0
     }
 
     pub fn report(&self, name: &str, has_writer: bool) -> v1::NodeVolume {
@@ -123,6 +142,7 @@ impl Host {
             last_heartbeat_ms: now_ms,
             volumes: BTreeMap::new(),
             workers: BTreeMap::new(),
+            bound_paths: BTreeSet::new(),
             stored_report: None,
             sent_report: None,
             epoch: None,
@@ -178,11 +198,13 @@ impl Host {
 
     pub fn restart_daemon(&mut self) {
         self.end_session();
+        self.bound_paths.clear();
         self.workers.values_mut().for_each(|worker| worker.restart_daemon(false));
     }
 
     pub fn power_off(&mut self, now_ms: u64) {
         (self.power, self.epoch) = (Power::Off, None);
+        self.bound_paths.clear();
         for worker in self.workers.values_mut() {
             worker.exit(255, now_ms);
             worker.restart_daemon(true);
@@ -200,6 +222,9 @@ impl Host {
         };
         let (mut others, mut done) = (occupants(&self.workers), Vec::new());
         for id in self.workers.keys().copied().collect::<Vec<_>>() {
+            let is_running = |task: &[u8]| self.workers.values().any(|other| other.task.id[..] == *task && other.is_running());
+            let has_primaries = self.workers[&id].task.primary_task_ids.iter().all(|primary| is_running(primary));
+            self.workers.get_mut(&id).unwrap().observe_primaries(has_primaries);
             while !(faults && around.random.one_in(4)) {
                 let Some(action) = self.workers.get_mut(&id).and_then(|worker| worker.work(&others, &mut around)) else { break };
                 if action == Action::Remove {
@@ -222,7 +247,10 @@ impl Host {
 
     pub fn inventory(&self) -> v1::ReportVolumesRequest {
         let summary = |(name, volume): (&String, &Volume)| volume.report(name, self.has_writer(name));
-        v1::ReportVolumesRequest { volumes: self.volumes.iter().map(summary).collect(), truncated: false }
+        let known = self.volumes.iter().filter(|(name, volume)| !is_path(name) || volume.is_marked() || self.bound_paths.contains(*name));
+        let absent = |path: &String| v1::NodeVolume { name: path.clone(), content: VolumeContent::Absent.into(), ..Default::default() };
+        let unknown = self.bound_paths.iter().filter(|path| !self.volumes.contains_key(*path));
+        v1::ReportVolumesRequest { volumes: known.map(summary).chain(unknown.map(absent)).collect(), truncated: false }
     }
 
     pub fn has_writer(&self, volume: &str) -> bool {

@@ -1,5 +1,5 @@
 //! What must hold in the simulation. The checks read the state and the hosts' containers, never the planner's memory.
-//! Those about the contents of volumes are in `data`.
+//! Those about the contents of volumes are in `data` and `anonymous`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,9 @@ use rcon_state::{Slot, State, migrate::is_outdated};
 use rcon_types::{ServiceId, TaskId};
 
 use super::{
-    host::Hosts,
-    workloads::{self, NODES},
+    host::{Host, Hosts},
+    situations::{Seen, Situation},
+    workloads::{self, NODES, ONE_SHOT, SIDECAR},
 };
 use crate::harness::log::{Log, NODE_MEMORY};
 
@@ -25,6 +26,11 @@ pub const NEVER_EMPTY: &str = "no task starts on an empty volume while its data 
 pub const RIGHT_COPY: &str = "a slot gets the files that it last had, and never a copy that was given up";
 pub const NEVER_PRUNED: &str = "no prune removes files that a service would use again";
 pub const ONE_WRITER: &str = "a slot never runs twice with a volume that it writes to";
+pub const ONE_COPY: &str = "the writers of a volume, and all that bind a written directory, have one copy unless a command has parted them";
+pub const KEEPS_CHANGES: &str = "a slot keeps the anonymous volume that it has changed, unless its node was cut off before it could report";
+pub const UNCHANGED_IS_FREE: &str = "an anonymous volume that no task has changed ties nothing";
+pub const RUNS_ONCE: &str = "a one-shot that has completed does not run again while its service is unchanged";
+pub const BESIDE_PRIMARY: &str = "without faults, a sidecar runs beside a running task of its primary";
 pub const STOP_FIRST: &str = "stop-first waits for the end of the old container, unless that is on another node which was down";
 pub const SCHEDULED_RUN: &str = "only a forced update ends a task of a scheduled run, and none repeats its work";
 pub const ADVICE: &str = "the commands in the message of a pending task work";
@@ -44,6 +50,8 @@ pub fn require(holds: bool, invariant: &'static str, details: impl FnOnce() -> S
 pub struct Checker {
     /// The tasks that were created to displace a running one, and do not run yet.
     displacing: BTreeSet<TaskId>,
+    /// The tasks of the one-shot that have exited with 0 while they were meant to run.
+    completed: BTreeSet<TaskId>,
 }
 
 fn is_live(task: &v1::Task) -> bool {
@@ -59,6 +67,17 @@ fn spec_of<'a>(state: &'a State, task: &v1::Task) -> &'a v1::TaskSpec {
 }
 
 impl Checker {
+    /// Notes situations, and remembers completions before the leader sets their desired state to SHUTDOWN.
+    pub fn observe(&mut self, state: &State, seen: &mut Seen) {
+        let tasks = state.service_by_name(ONE_SHOT).into_iter().flat_map(|service| state.tasks_of_service(service));
+        for (id, _) in tasks.filter(|(_, task)| task.state() == TaskState::Complete && !task.is_meant_to_stop()) {
+            self.completed.insert(id);
+            seen.insert(Situation::OneShotCompleted);
+        }
+        let mut sidecars = state.service_by_name(SIDECAR).into_iter().flat_map(|service| state.tasks_of_service(service));
+        seen.extend(sidecars.any(|(_, task)| task.sequence > 1 && task.is_serving()).then_some(Situation::SidecarReplaced));
+    }
+
     pub fn check_state(&self, state: &State) -> Result<(), Violation> {
         for (id, service) in state.services() {
             let spec = service.spec.as_ref().unwrap();
@@ -119,6 +138,11 @@ impl Checker {
         let template = state.template_of(task).unwrap();
         let service = state.service_by_name(&template.service_name).unwrap();
         let origin = task.origin.as_ref().unwrap();
+        let is_done = before.tasks_of_slot(service, Slot::of(task)).next_back().is_some_and(|(last, old)| {
+            let is_unchanged = before.service(service).is_some_and(|current| current.spec_version == old.spec_version);
+            self.completed.contains(&last) && old.desired_state() != TaskState::Remove && is_unchanged
+        });
+        require(!is_done, RUNS_ONCE, || format!("{task:?}"))?;
         let in_flight = if template.mode() == ServiceMode::ReplicatedJob && origin.cause() == TaskCause::New {
             let in_this_run = |task: &v1::Task| task.origin.as_ref().unwrap().job_iteration == origin.job_iteration;
             state.tasks_of_service(service).filter(|(_, task)| is_live(task) && in_this_run(task)).count()
@@ -218,11 +242,20 @@ fn check_assignment(state: &State, assign: &v1::AssignTask) -> Result<(), Violat
     require(!has_rival, PLACEMENT, || format!("{name}: {task:?}"))
 }
 
+fn check_sidecars(host: &Host) -> Result<(), Violation> {
+    let running = || host.workers.values().filter(|worker| worker.is_running());
+    for sidecar in running().filter(|worker| worker.template.task.iter().any(|task| !task.primaries().is_empty())) {
+        let has_primary = running().any(|other| sidecar.task.primary_task_ids.contains(&other.task.id));
+        require(has_primary, BESIDE_PRIMARY, || format!("{:?}", sidecar.task))?;
+    }
+    Ok(())
+}
+
 /// Every service has the containers that it asks for and no others, and its update has ended.
 pub fn converged(state: &State, hosts: &Hosts) -> Result<(), Violation> {
     for (id, service) in state.services() {
         let spec = service.spec.as_ref().unwrap();
-        let wanted = if spec.mode().is_job() { 0 } else { spec.replicas.unwrap_or(NODES.into()) };
+        let wanted = if spec.mode().is_job() || spec.name == ONE_SHOT { 0 } else { spec.replicas.unwrap_or(NODES.into()) };
         let containers = hosts.values().flat_map(|host| host.workers.values());
         let images: Vec<&str> =
             containers.filter(|one| one.is_running() && one.task.service_id == service.id).map(|one| one.image()).collect();
@@ -236,5 +269,5 @@ pub fn converged(state: &State, hosts: &Hosts) -> Result<(), Violation> {
             format!("{}: {wanted} of {image}, {images:?}, {reasons:?}, {:?}, {tasks:?}", spec.name, service.status)
         })?;
     }
-    Ok(())
+    hosts.values().try_for_each(check_sidecars)
 }

@@ -7,7 +7,7 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, NodeId};
 
-use super::{host::Volume, world::World};
+use super::{host::Volume, situations::Situation, world::World};
 use crate::harness::log::node_id;
 
 pub struct Move {
@@ -92,6 +92,7 @@ impl World {
             }
             (Stage::Commit, _) => {
                 self.edit_volumes(end_move(&self.log.state, &moving.plan, true).ok()?);
+                self.seen.insert(Situation::VolumeMoved);
                 let [from, to] = moving.nodes().map(|node| self.node_hosts[&node.unwrap()]);
                 for moved in &moving.plan.volumes {
                     self.data.count_command(&moved.name);

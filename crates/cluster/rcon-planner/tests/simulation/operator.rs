@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 
 use rcon_planner::pending_reasons;
-use rcon_proto::v1::{self, Availability, ServiceChange, UpdateState};
+use rcon_proto::{
+    binds::is_path,
+    v1::{self, Availability, ServiceChange, UpdateState},
+};
 use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 
 use super::{
     invariants::{self, ADVICE, Violation, require},
     worker::Worker,
+    workloads::{IDLE, ONE_SHOT},
     world::World,
 };
 use crate::harness::specs::Spec;
@@ -34,6 +38,7 @@ impl World {
             }
             if second % 30 == 0 {
                 self.repair_services();
+                self.repair_directories();
             }
             if second >= PATIENCE_S && second % 5 == 2 && self.moves.is_empty() {
                 self.follow_advice(false)?;
@@ -51,7 +56,9 @@ impl World {
         let pending: Vec<TaskId> = self.log.state.pending_tasks().map(|(id, _)| id).collect();
         let messages = pending_reasons(&self.log.state, &pending);
         // The other remedies change reservations, ports and limits, which the invariants take from the workloads.
-        let about_volumes = messages.values().filter(|message| message.contains("volume `") || message.contains("the slot's last task"));
+        let about_volumes = messages
+            .values()
+            .filter(|message| ["volume `", "directory `", "the slot's last task"].iter().any(|words| message.contains(words)));
         let remedies = about_volumes.flat_map(|message| remedies(message).into_iter().map(move |remedy| (message, remedy)));
         let Some((message, remedy)) = self.random.choose(remedies) else { return Ok(()) };
         self.note(|| format!("told: {message}"));
@@ -71,6 +78,10 @@ impl World {
         }
         let option = |name: &str| options.get(name).copied().unwrap_or_default();
         match words[1..] {
+            ["volume", "adopt", path, node] if is_path(path) => {
+                self.copy_directory(path, self.find_host(node)?)?;
+                self.adopt(path, self.find_node(node)?, option("--from"))
+            }
             ["volume", "adopt", name, node] => self.adopt(name, self.find_node(node)?, option("--from")),
             ["volume", "move", name, node] => self.begin_move(name, option("--from"), self.find_node(node)?),
             ["volume", "import", name, "FILE"] => self.import(name, self.find_host(option("--node"))?),
@@ -126,7 +137,7 @@ impl World {
         }
     }
 
-    /// Creates the services that are missing. Updates those that have a bad image, too many replicas or a paused update, and no others.
+    /// Creates the missing services. Updates those with a bad image, an unfit number of replicas or a paused update, and no others.
     fn repair_services(&mut self) {
         for workload in self.workloads.clone() {
             let Some(service) = workload.service(&self.log.state) else {
@@ -134,9 +145,12 @@ impl World {
                 continue;
             };
             let old = service.spec.clone().unwrap();
-            let mut new = Spec(old.clone()).with(|spec| spec.replicas = spec.replicas.map(|replicas| replicas.min(workload.most_replicas)));
-            if old.mode().is_job() || !old.task.as_ref().unwrap().container.as_ref().unwrap().image.starts_with('v') {
-                new = new.image(if old.mode().is_job() { "batch" } else { "v1" });
+            // A sidecar needs a task of its primary.
+            let in_range = |replicas: u64| replicas.clamp(u64::from(old.name == IDLE), workload.most_replicas);
+            let mut new = Spec(old.clone()).with(|spec| spec.replicas = spec.replicas.map(in_range));
+            let finishes = old.mode().is_job() || old.name == ONE_SHOT;
+            if finishes || !old.task.as_ref().unwrap().container.as_ref().unwrap().image.starts_with('v') {
+                new = new.image(if finishes { "batch" } else { "v1" });
             }
             // Nothing else ends a scheduled run that hangs.
             let may_hang = |task: &v1::Task| {
@@ -147,8 +161,9 @@ impl World {
                 new = new.forced();
             }
             let state = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
-            if new.0 != old || matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
-                self.update_service(ServiceChange::Update, new);
+            let is_paused = matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused));
+            if new.0 != old || is_paused {
+                self.update_service(ServiceChange::Update, if old.name == ONE_SHOT { new.forced() } else { new });
             }
         }
     }

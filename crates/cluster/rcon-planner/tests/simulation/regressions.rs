@@ -176,7 +176,7 @@ fn adopt_from_a_forgotten_copy_binds_the_slots_that_had_it() {
 
 #[test]
 fn the_copy_of_a_host_that_has_joined_again_goes_to_no_other_slot_and_is_not_given_up_with_another_copy() {
-    let mut cluster = Cluster::running(2, web(2).volume("local"));
+    let mut cluster = Cluster::with_copy_per_replica(2, web(2).volume("local"));
     cluster.disconnect(1);
     cluster.disks.insert(3, cluster.disks[&1].clone());
     cluster.add_node(3);
@@ -252,11 +252,10 @@ fn after_a_restore_a_slot_does_not_go_back_to_a_copy_that_was_replaced_since_the
 #[test]
 fn replicas_find_their_own_volumes_after_a_restore_of_a_backup_that_is_older_than_those() {
     for swapped in [false, true] {
-        let mut cluster = Cluster::new(2);
-        cluster.run(1);
-        let backup = cluster.log.state.clone();
-        cluster.create(web(2).volume("local"));
-        cluster.run(20);
+        let mut earlier = Cluster::new(2);
+        earlier.run(1);
+        let backup = earlier.log.state.clone();
+        let mut cluster = Cluster::with_copy_per_replica(2, web(2).volume("local"));
         let mut nodes = cluster.nodes_of("web");
         if swapped {
             nodes.reverse();
@@ -306,7 +305,7 @@ fn a_slot_stops_when_a_node_that_was_down_after_a_restore_returns_with_a_later_c
 #[test]
 fn a_message_names_a_copy_by_its_node_id_if_another_copy_has_the_same_host_name() {
     for removed in [&[1][..], &[1, 2]] {
-        let mut cluster = Cluster::running(2, web(2).volume("local"));
+        let mut cluster = Cluster::with_copy_per_replica(2, web(2).volume("local"));
         cluster.log.describe_node(2, |node| node.hostname = "h1".into());
         removed.iter().for_each(|node| cluster.remove_node(*node));
         if removed.len() == 1 {
@@ -354,7 +353,7 @@ fn imported_data_that_a_service_is_waiting_for_is_not_forgotten_with_its_node() 
 
 #[test]
 fn a_slot_that_was_scaled_away_keeps_its_copy_when_another_slot_takes_that_too() {
-    let mut cluster = Cluster::running(3, web(2).volume("local"));
+    let mut cluster = Cluster::with_copy_per_replica(3, web(2).volume("local"));
     // Slot 1 has no claim, as if it had never started.
     let (claim, copy) = (cluster.log.state.volume_claim("web", 1, "data"), cluster.log.state.volume_copies("data").next());
     let edit = v1::EditVolumes {
@@ -375,7 +374,7 @@ fn a_slot_that_was_scaled_away_keeps_its_copy_when_another_slot_takes_that_too()
 
 #[test]
 fn a_slot_that_is_kept_from_the_last_node_by_a_missing_copy_names_the_command_that_frees_it() {
-    let mut cluster = Cluster::running(3, web(3).volume("local"));
+    let mut cluster = Cluster::with_copy_per_replica(3, web(3).volume("local"));
     cluster.update(web(2).volume("local"));
     cluster.run(20);
     cluster.remove_volume(3, "data");
@@ -390,7 +389,7 @@ fn a_slot_that_is_kept_from_the_last_node_by_a_missing_copy_names_the_command_th
 
 #[test]
 fn volumes_of_the_same_creation_time_follow_their_own_hosts() {
-    let mut cluster = Cluster::running(2, web(2).volume("local"));
+    let mut cluster = Cluster::with_copy_per_replica(2, web(2).volume("local"));
     assert_eq!(cluster.disks[&1]["data"].created_ms, cluster.disks[&2]["data"].created_ms);
     cluster.remove_node(1);
     cluster.remove_node(2);
@@ -478,4 +477,13 @@ fn a_task_that_a_leader_with_a_slow_clock_assigns_keeps_its_update_deadline() {
     assert_eq!(cluster.update_state(), v1::UpdateState::Updating);
     cluster.run(2);
     assert_eq!(cluster.update_state(), v1::UpdateState::Paused);
+}
+
+#[test]
+fn the_readers_of_an_empty_directory_follow_a_service_that_begins_to_write_to_it() {
+    let mut cluster = Cluster::running(2, web(2).bind("/srv/app", true));
+    assert_eq!(cluster.spread(), [1, 1]);
+    cluster.create(web(1).named("app").bind("/srv/app", false));
+    cluster.run(30);
+    assert_eq!(cluster.nodes_of("web"), [cluster.nodes_of("app")[0]; 2]);
 }

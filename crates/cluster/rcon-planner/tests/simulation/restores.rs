@@ -115,14 +115,15 @@ fn the_commands_for_a_replica_whose_unrecorded_volume_is_on_a_lost_node_work() {
             assert_eq!(cluster.forget("data", "h2", "").unwrap().obsolete_nodes, ["h2"]);
         }
         cluster.run(20);
-        assert_eq!(cluster.nodes_of("web"), [1, 3]);
+        // Without a copy of its own, a replica shares that of the other.
+        assert_eq!(cluster.nodes_of("web"), [1, if has_backup { 3 } else { 1 }]);
     }
 }
 
 #[test]
 fn a_slot_that_was_to_start_empty_keeps_its_later_copy_when_a_task_fails_to_start_there() {
     let spec = web(2).volume("local");
-    let mut cluster = Cluster::running(2, spec.clone());
+    let mut cluster = Cluster::with_copy_per_replica(2, spec.clone());
     cluster.forget("data", "h1", "").unwrap();
     cluster.update(spec.clone().image("missing").parallelism(0));
     cluster.run(20);

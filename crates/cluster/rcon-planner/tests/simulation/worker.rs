@@ -17,19 +17,28 @@ use rcon_agent::tasks::{
 };
 use rcon_engine::{Exit, Health, HealthStatus};
 use rcon_operations::{TaskContainer, TaskRun};
-use rcon_proto::v1::{self, TaskState};
+use rcon_proto::{
+    binds::is_path,
+    v1::{self, TaskState},
+};
 use rcon_state::{Claimed, State};
 use rcon_types::{Failure, FailureKind};
 
-use super::{host::Volume, random::Random};
+use super::{
+    anonymous::{Fresh, TARGET, Writes},
+    host::Volume,
+    random::Random,
+    workloads::sources,
+};
 
 pub struct Worker {
     pub assignment: Assignment,
     /// The task as the host last heard of it.
     pub task: Arc<v1::Task>,
     pub template: Arc<v1::Template>,
-    /// The names of its volumes, and whether it writes to them.
+    /// The names of its volumes and directories, and whether it writes to them. A fresh volume is among them once it has changed.
     pub mounts: Vec<(String, bool)>,
+    pub fresh: Option<Fresh>,
     pub status: Option<v1::TaskStatus>,
     /// What other workers know of it.
     pub occupant: Option<Occupant>,
@@ -60,13 +69,18 @@ pub struct Surroundings<'a> {
 impl Worker {
     pub fn new(assigned: Assigned, node: &v1::Node) -> Self {
         let (task, template) = (assigned.task.clone(), assigned.template.clone());
-        let mounts = template.task.iter().flat_map(v1::TaskSpec::named_volumes);
+        let in_slot = |(source, writes): (&str, bool)| (source.replace("{{.Task.Slot}}", &task.slot.to_string()), writes);
+        let kept = task.volumes.iter().filter(|claimed| !claimed.target.is_empty()).map(|claimed| (claimed.name.clone(), true));
+        let mounts = template.task.iter().flat_map(sources).map(in_slot).chain(kept).collect();
+        // The agent takes the fresh volume from the task's container.
+        let (fresh, mut created) = (Fresh::of(&template, &task), v1::Task::clone(&task));
+        let as_mounted = |fresh: &Fresh| v1::TaskVolume { name: fresh.name.clone(), target: TARGET.to_owned(), ..Default::default() };
+        created.volumes.extend(fresh.as_ref().map(as_mounted));
         Self {
             assignment: Assignment::Assigned(assigned),
-            mounts: mounts
-                .map(|(mount, volume)| (volume.name.replace("{{.Task.Slot}}", &task.slot.to_string()), !mount.read_only))
-                .collect(),
-            footprint: Arc::new(Footprint::of_task(&template, &task, node).unwrap()),
+            mounts,
+            fresh,
+            footprint: Arc::new(Footprint::of_task(&template, &created, node).unwrap()),
             task,
             template,
             status: None,
@@ -99,6 +113,11 @@ impl Worker {
 
     pub fn remove_container(&mut self) {
         self.observed.container = None;
+    }
+
+    /// Notes whether the containers of all its primaries run.
+    pub fn observe_primaries(&mut self, are_running: bool) {
+        self.observed.awaited_primary = (!are_running).then(|| "its primary".to_owned());
     }
 
     /// Ends its process, if it has one.
@@ -150,6 +169,12 @@ impl Worker {
         (self.observed.since_start, self.observed.since_exit) = (elapsed, elapsed);
         // Only an unhealthy task is withdrawn by its node here, 40 s after its start.
         self.observed.since_withdrawal = elapsed.saturating_sub(Duration::from_secs(40));
+        if self.fresh.is_some() && self.is_running() && elapsed >= Duration::from_secs(3) {
+            self.change_fresh_volume(Writes::WhileRunning, around);
+            if around.random.one_in(4) {
+                self.check_volumes();
+            }
+        }
         let may_start = !self.is_running() && self.task.is_active() && !self.task.is_meant_to_stop();
         self.observed.rival = may_start.then(|| self.footprint.rival(others, &|_| false)).flatten();
         let next = step(&self.assignment, &self.observed);
@@ -184,6 +209,7 @@ impl Worker {
                 return is_news;
             }
             Action::Stop => {
+                self.change_fresh_volume(Writes::AtStopSignal, around);
                 let may_be_slow = self.template.task.as_ref().unwrap().container.as_ref().unwrap().stop_timeout_s.is_some();
                 let is_slow = may_be_slow && around.faults && around.random.one_in(12);
                 let takes_ms = if is_slow { 65_000 + around.random.below(25_000) } else { around.random.below(4_000) };
@@ -191,9 +217,7 @@ impl Worker {
                 self.is_waiting_for_stop = true;
             }
             Action::PostStart => self.observed.post_start = PostStart::Ended(Ok(())),
-            Action::CheckVolumes => {
-                self.observed.volume_check = Some(VolumeCheck::new(self.observed.container.as_ref().unwrap(), Vec::new()))
-            }
+            Action::CheckVolumes => self.check_volumes(),
             Action::StopUnrecorded => unreachable!("the model's engine loses no records"),
             Action::StoreCertificate => self.observed.certificate_stored = Some(Ok(())),
             Action::WithdrawSecrets => self.observed.secrets_withdrawn = true,
@@ -202,14 +226,39 @@ impl Worker {
         true
     }
 
+    fn change_fresh_volume(&mut self, occasion: Writes, around: &mut Surroundings<'_>) {
+        if let Some(fresh) = self.fresh.as_mut().filter(|fresh| fresh.writes == occasion && !fresh.is_changed) {
+            fresh.is_changed = true;
+            around.volumes.insert(fresh.name.clone(), Volume::new(around.now_ms));
+            self.mounts.push((fresh.name.clone(), true));
+        }
+    }
+
+    fn check_volumes(&mut self) {
+        let found = self.fresh.iter().map(Fresh::report).collect();
+        self.observed.volume_check = Some(VolumeCheck::new(self.observed.container.as_ref().unwrap(), found));
+    }
+
+    /// Makes the directories that it binds, and marks those that it has claimed.
+    fn prepare_directories(&self, around: &mut Surroundings<'_>) {
+        for (path, _) in self.mounts.iter().filter(|(name, _)| is_path(name)) {
+            let directory = around.volumes.entry(path.clone()).or_insert_with(Volume::unmarked);
+            if let Some(claimed) = self.task.volumes.iter().find(|claimed| claimed.name == *path && !directory.is_marked()) {
+                let recorded_ms = claimed.identity.map(|copy| copy.created_ms).filter(|time_ms| *time_ms != 0);
+                directory.created_ms = recorded_ms.unwrap_or(around.now_ms);
+            }
+        }
+    }
+
     fn prepare(&mut self, around: &mut Surroundings<'_>) -> Result<(), &'static str> {
         if self.image() == "missing" || (around.faults && around.random.one_in(20)) {
             return Err("no such image");
         }
+        self.prepare_directories(around);
         self.require_volumes(around)?;
         for (name, _) in &self.mounts {
             let volume = around.volumes.entry(name.clone()).or_insert_with(|| Volume::new(around.now_ms + around.random.below(1_000)));
-            volume.is_unused = volume.files.is_none();
+            volume.is_unused = volume.files.is_none() && volume.is_marked();
             volume.generation += 1;
         }
         self.observed.container =
@@ -257,12 +306,12 @@ impl Worker {
     }
 
     fn require_volumes(&self, around: &Surroundings<'_>) -> Result<(), &'static str> {
-        let found = |name: &str| around.volumes.get(name).map(|volume| volume.report(name, false));
-        if self.task.volumes.iter().all(|volume| volume.accepts(found(&volume.name).as_ref())) {
-            Ok(())
-        } else {
-            Err("a volume is missing")
-        }
+        let is_accepted = |claimed: &v1::TaskVolume| match around.volumes.get(&claimed.name) {
+            // A directory may be emptied, but not disappear.
+            Some(found) if found.is_lost && is_path(&claimed.name) => !claimed.must_exist,
+            found => claimed.accepts(found.map(|volume| volume.report(&claimed.name, false)).as_ref()),
+        };
+        if self.task.volumes.iter().all(is_accepted) { Ok(()) } else { Err("a volume is missing") }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_planner::volumes::inventory_update;
+use rcon_planner::volumes::{claim_used_paths, inventory_update};
 use rcon_proto::{
     format,
     v1::{self, NodeState, op::Op},
@@ -11,12 +11,14 @@ use rcon_state::State;
 use rcon_types::NodeId;
 
 use super::{
+    anonymous::Changes,
     bugs::Bug,
     data::Data,
     host::{Conditions, Host, Hosts, Power},
     invariants::{Checker, Violation},
     moves::Move,
     random::Random,
+    situations::Seen,
     workloads::{NODES, Scenario, Workload},
 };
 use crate::harness::log::{EPOCH_MS, Log, node_id};
@@ -40,6 +42,8 @@ pub struct World {
     pub backup: Option<(State, Data)>,
     pub checker: Checker,
     pub data: Data,
+    pub changes: Changes,
+    pub seen: Seen,
     /// Reports and proposals of former leaders that are still on their way.
     pub delayed: Vec<Vec<Op>>,
     /// How far the clock of each manager is ahead, the leader's first.
@@ -69,12 +73,16 @@ impl World {
             backup: None,
             checker: Checker::default(),
             data: Data::default(),
+            changes: Changes::default(),
+            seen: Seen::new(),
             delayed: Vec::new(),
             clocks_ms: [0, random.pick(&[0, 300, 4_000, 20_000]), random.pick(&[0, -300, -4_000, -20_000])],
             is_traced: std::env::var("RCON_SEED").is_ok_and(|seeds| !seeds.contains("..")),
             random,
         };
         (0..NODES).for_each(|_| world.add_host());
+        // Every other round of the scenarios begins with them.
+        world.data.has_copy_per_replica = scenario.has_named_volumes() && (seed % 16 >= 8 || bug == Some(Bug::SwapsClaims));
         world.deploy();
         world
     }
@@ -158,7 +166,11 @@ impl World {
         for number in &powered {
             reports.extend(self.run_host(*number, faults));
         }
-        self.data.check_and_write(&mut self.hosts)?;
+        if self.scenario == Scenario::Anonymous {
+            self.changes.check(&self.log.state, &self.hosts, &mut self.seen)?;
+            self.changes.record(&mut self.hosts, &mut self.data);
+        }
+        self.data.check_and_write(&mut self.hosts, &mut self.seen)?;
         self.apply(reports);
         powered.into_iter().for_each(|number| self.report_volumes(number, faults));
         self.delayed.retain(|ops| !ops.is_empty());
@@ -173,6 +185,7 @@ impl World {
             }
         }
         self.advance_moves(faults);
+        self.checker.observe(&self.log.state, &mut self.seen);
         self.checker.check_state(&self.log.state)
     }
 
@@ -200,7 +213,10 @@ impl World {
         }
         let conditions = Conditions { faults, checks_rivals: self.bug != Some(Bug::IgnoresRivals) };
         let done = host.work(&self.log.state, self.now_ms, &mut self.random, conditions);
-        let reports = if host.is_heard() && host.has_session() { host.reports() } else { Vec::new() };
+        let mut reports = if host.is_heard() && host.has_session() { host.reports() } else { Vec::new() };
+        if let Some(bug) = self.bug {
+            bug.corrupt_reports(&mut reports);
+        }
         done.into_iter().for_each(|(task, action)| self.note(|| format!("h{number}: {action:?} {task}")));
         match if faults { self.random.below(8) } else { u64::MAX } {
             0 => {}
@@ -219,7 +235,9 @@ impl World {
         }
         let report = host.sent_report.take().unwrap_or_else(|| host.inventory());
         // It repeats even an acknowledged report from time to time, and when a heartbeat asks for that.
-        let is_asked = host.hears && (self.log.state.awaits_volume_report(node) || self.log.state.unstored_copy_ids(node).next().is_some());
+        let state = &self.log.state;
+        let is_asked = host.hears
+            && (state.awaits_volume_report(node) || state.awaits_path_report(node) || state.unstored_copy_ids(node).next().is_some());
         if host.stored_report.as_ref() == Some(&report) && !is_asked && !self.steps.is_multiple_of(120) {
             return;
         }
@@ -233,14 +251,17 @@ impl World {
                 // The answer may be lost.
                 host.stored_report = (host.hears && fault != 8).then_some(report);
                 self.apply(update);
-                self.store_copy_ids(number);
+                let claimed = claim_used_paths(&self.log.state, node).edit;
+                self.apply(Vec::from_iter((!claimed.claims.is_empty()).then_some(Op::EditVolumes(claimed))));
+                self.take_answer(number);
             }
         }
     }
 
-    /// They come with the answer to a report.
-    fn store_copy_ids(&mut self, number: u16) {
+    /// The answer to a report has the paths to look at, and the ids to store.
+    fn take_answer(&mut self, number: u16) {
         let Some(host) = self.hosts.get_mut(&number).filter(|host| host.stored_report.is_some()) else { return };
+        host.bound_paths = self.log.state.bound_paths().into_iter().map(str::to_owned).collect();
         for (name, identity) in self.log.state.unstored_copy_ids(node_id(host.node)) {
             let volume = host.volumes.get_mut(name).filter(|volume| volume.created_ms == identity.created_ms);
             volume.into_iter().for_each(|volume| volume.store_id(identity.id));
@@ -259,6 +280,7 @@ impl World {
             if stored != Some(NodeState::Ready) || is_silent {
                 let own = host.workers.values_mut().filter(|worker| worker.task.node() == Some(node_id(node)));
                 own.for_each(|worker| worker.is_abandoned = true);
+                self.changes.cut_off(node_id(node));
             }
             if stored.is_some_and(|stored| stored != state) {
                 self.note(|| format!("node {node:x} is {state:?}"));
@@ -274,6 +296,9 @@ impl World {
         let mut ops = self.log.plan_if_due();
         if let Some(bug) = self.bug {
             ops = bug.corrupt_plan(ops);
+        }
+        if self.scenario == Scenario::Binds {
+            self.excuse_lone_readers(&ops);
         }
         let fault = if faults && !ops.is_empty() { self.random.below(30) } else { u64::MAX };
         let rest = if fault < 3 { ops.split_off(self.random.below(ops.len() as u64) as usize) } else { Vec::new() };
