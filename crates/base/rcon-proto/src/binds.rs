@@ -14,7 +14,7 @@ pub const MAX_PATH_BYTES: usize = 1_024;
 const MAX_REPORTED_SLOTS: u64 = 256;
 
 /// Directories of the operating system. A bind of one of them, or of anything in [`KERNEL_DIRECTORIES`], is about the node itself.
-const SYSTEM_DIRECTORIES: [&str; 16] = [
+const SYSTEM_DIRECTORIES: [&str; 14] = [
     "/",
     "/bin",
     "/boot",
@@ -23,18 +23,16 @@ const SYSTEM_DIRECTORIES: [&str; 16] = [
     "/lib/modules",
     "/lib64",
     "/sbin",
-    "/tmp",
     "/usr",
     "/usr/lib/modules",
     "/usr/src",
     "/var",
     "/var/lib",
     "/var/log",
-    "/var/tmp",
 ];
 const KERNEL_DIRECTORIES: [&str; 3] = ["/dev", "/proc", "/sys"];
 /// What programs share below these, such as the directory of a socket, groups its services like data.
-const RUNTIME_DIRECTORIES: [&str; 2] = ["/run", "/var/run"];
+const RUNTIME_DIRECTORIES: [&str; 4] = ["/run", "/tmp", "/var/run", "/var/tmp"];
 
 /// Whether this name of a volume in the cluster's state is a path of a host.
 #[must_use]
@@ -53,7 +51,7 @@ pub fn tracked_path(source: &str) -> Option<String> {
     is_tracked.then(|| path.to_string_lossy().into_owned())
 }
 
-/// Whether a reboot empties this path of a host.
+/// Whether a reboot may remove this path of a host.
 #[must_use]
 pub fn is_runtime_path(path: &str) -> bool {
     RUNTIME_DIRECTORIES.iter().any(|runtime| Path::new(path).starts_with(runtime))
@@ -136,6 +134,12 @@ mod tests {
         }
         assert!(["/tmp/db", "/var/log/app", "/var/lib/mysql"].iter().all(|source| tracked_path(source).is_some()));
         assert!(["/", "/run/", "/var/log", "/dev/bus/usb", "/sys/fs/cgroup", "db"].iter().all(|source| tracked_path(source).is_none()));
+    }
+
+    #[test]
+    fn a_directory_below_a_temporary_one_is_tracked_but_may_vanish() {
+        assert!(["/tmp/a", "/var/tmp/a", "/run/a"].iter().all(|path| tracked_path(path).is_some() && is_runtime_path(path)));
+        assert!(tracked_path("/tmp").is_none() && tracked_path("/var/tmp").is_none() && !is_runtime_path("/tmpdata"));
     }
 
     #[test]

@@ -74,6 +74,12 @@ pub fn local_name(name: &str) -> String {
     if crate::binds::is_path(name) { format!("bind-{:016x}", fnv(name.bytes())) } else { name.to_owned() }
 }
 
+/// What the cluster calls a node's volume with these options: the path, if it is the record of a bound directory.
+#[must_use]
+pub fn cluster_name<'a>(name: &'a str, options: &'a BTreeMap<String, String>) -> &'a str {
+    options.get("device").filter(|path| local_name(path) == name).map_or(name, String::as_str)
+}
+
 fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

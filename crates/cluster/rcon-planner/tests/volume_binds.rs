@@ -9,6 +9,7 @@ use rcon_proto::{
         VolumeContent::{Data, Empty, External, NoDirectory},
     },
 };
+use rcon_state::PathWatch;
 
 use crate::{
     harness::{Cluster, agent::report, log::node_id, specs::*},
@@ -70,6 +71,8 @@ fn a_bind_that_is_no_data_ties_nothing_and_needs_a_node_that_has_its_path() {
         (db(2), [Some(NoDirectory), None, Some(NoDirectory)], [1, 0, 1]),
         (db(2), [Some(Empty), Some(External), Some(External)], [0, 1, 1]),
         (bind(web(2), PATH, true), [None, Some(Data), Some(Data)], [0, 1, 1]),
+        (bind(web(2), PATH, true), [Some(Empty), Some(Data), Some(Data)], [0, 1, 1]),
+        (bind(web(2), PATH, true), [Some(NoDirectory), Some(Empty), None], [2, 0, 0]),
         (bind(web(3), PATH, true), [None, Some(Empty), None], [1, 1, 1]),
         (bind(web(3), "/var/run/docker.sock", false), [None; 3], [1, 1, 1]),
         (bind(web(3), "/var/log", false), [None; 3], [1, 1, 1]),
@@ -81,6 +84,15 @@ fn a_bind_that_is_no_data_ties_nothing_and_needs_a_node_that_has_its_path() {
         cluster.run(5);
         assert_eq!((cluster.spread(), cluster.copies()), (expected.to_vec(), vec![]), "{contents:?}");
     }
+}
+
+#[test]
+fn readers_get_the_files_of_the_origin_and_not_those_of_another_checkout() {
+    let mut cluster = Cluster::new(3);
+    (1..).zip([1, 2, 2]).for_each(|(node, id)| cluster.put_path(node, PATH, Data, id));
+    cluster.create(bind(web(4), PATH, true).with(|spec| spec.origin_node_id = id_bytes(node_id(3))));
+    cluster.run(5);
+    assert_eq!(cluster.spread(), [0, 2, 2]);
 }
 
 #[test]
@@ -132,6 +144,97 @@ fn at_the_upgrade_each_replica_keeps_the_directory_of_its_node() {
     cluster.log.upgrade_node(2);
     assert!(cluster.run(5).is_empty());
     assert_eq!(cluster.copies(), ["/srv/db h1 web.1", "/srv/db h2 web.2"]);
+}
+
+/// A cluster that was migrated while `db` ran, with these contents at its path. No node is upgraded.
+fn migrated(replicas: u64, contents: [v1::VolumeContent; 2]) -> Cluster {
+    let mut cluster = Cluster::at_format(2, format::PREVIOUS);
+    cluster.create(db(replicas));
+    cluster.run(10);
+    (1..).zip(contents).for_each(|(node, content)| cluster.put_path(node, PATH, content, node.into()));
+    cluster.log.migrate();
+    cluster
+}
+
+#[test]
+fn a_directory_from_before_the_upgrade_may_be_emptied_but_not_unmounted() {
+    for (directory_id, is_missing) in [(1, false), (9, true)] {
+        let mut cluster = migrated(1, [Data, Empty]);
+        cluster.log.upgrade_node(1);
+        cluster.run(5);
+        cluster.put_path(1, PATH, Empty, directory_id);
+        cluster.run(5);
+        let state = &cluster.log.state;
+        assert_eq!(state.is_copy_missing(state.volume_copy(PATH, node_id(1)).unwrap()), is_missing);
+    }
+}
+
+#[test]
+fn a_new_slot_waits_for_the_outdated_node_that_writes_to_its_path() {
+    let mut cluster = migrated(1, [Data, Empty]);
+    cluster.log.upgrade_node(2);
+    cluster.update(db(2));
+    cluster.run(5);
+    assert!(cluster.pending_reasons().concat().contains("waiting for node h1 to look for `/srv/db`"));
+    cluster.log.upgrade_node(1);
+    cluster.run(30);
+    assert_eq!(cluster.placement(), "1:h1 2:h1");
+}
+
+#[test]
+fn the_upgrade_does_not_tie_the_replica_on_a_file_server() {
+    let mut cluster = migrated(2, [Data, External]);
+    [1, 2].into_iter().for_each(|node| cluster.log.upgrade_node(node));
+    assert!(cluster.run(5).is_empty() && cluster.copies().is_empty());
+}
+
+#[test]
+fn a_directory_that_is_removed_after_its_service_is_forgotten() {
+    let mut cluster = Cluster::running(1, db(1));
+    cluster.remove_service("web");
+    cluster.run(30);
+    cluster.remove_volume(1, PATH);
+    assert!(cluster.copies().is_empty());
+}
+
+#[test]
+fn a_path_is_awaited_from_the_creation_of_its_service_until_its_report() {
+    let (mut cluster, mut watch) = (Cluster::running(1, web(1).named("other")), PathWatch::default());
+    assert!(!watch.awaits_report(&cluster.log.state, node_id(1)));
+    cluster.create(db(1));
+    assert!((0..2).all(|_| watch.awaits_report(&cluster.log.state, node_id(1))));
+    cluster.run(5);
+    assert!(!watch.awaits_report(&cluster.log.state, node_id(1)));
+}
+
+#[test]
+fn each_slot_that_reports_an_anonymous_volume_claims_it() {
+    let mut cluster = Cluster::running(1, web(2));
+    cluster.put_volume(1, "anonymous", Data);
+    for task in cluster.tasks().into_iter().cloned().collect::<Vec<_>>() {
+        let anonymous_volumes = vec![v1::AnonymousVolume { name: "anonymous".into(), target: "/data".into(), is_changed: true }];
+        cluster.log.apply(vec![report(&task, v1::TaskStatus { anonymous_volumes, ..task.status.clone().unwrap() })]);
+    }
+    assert_eq!(cluster.copies(), ["anonymous h1 web.1,web.2"]);
+}
+
+#[test]
+fn an_anonymous_volume_is_not_moved_to_an_outdated_node() {
+    let mut cluster = Cluster::running(2, web(1));
+    report_anonymous(&mut cluster, TaskState::Running, true);
+    cluster.log.describe_node(2, |node| node.feature_level = format::PREVIOUS);
+    assert!(cluster.begin_move("anonymous", 2).unwrap_err().to_string().contains("node h2 is outdated"));
+}
+
+#[test]
+fn a_global_task_that_has_inherited_its_volume_is_not_prepared_twice() {
+    let mut cluster = Cluster::running(1, global());
+    for image in ["v2", "v3"] {
+        report_anonymous(&mut cluster, TaskState::Running, true);
+        cluster.update(global().image(image));
+        cluster.run(30);
+    }
+    assert!(cluster.tasks().iter().rev().take(2).all(|task| task.running_ms != 0));
 }
 
 #[test]

@@ -39,5 +39,5 @@ pub use mesh::{MeshBackend, MeshFilter};
 pub use routes::matching_route;
 pub use stacks::{RollbackStep, last_served};
 pub use state::State;
-pub use volumes::{Claimed, CopyState, Inventory};
+pub use volumes::{Claimed, CopyState, Inventory, PathWatch};
 pub use workloads::{Slot, TaskCounts};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 pub use identity::{Claimed, CopyState};
 use imbl::{OrdMap, OrdSet};
+pub use paths::PathWatch;
 use rcon_proto::{
     binds::is_path,
     convert::{self, Malformed},

@@ -8,7 +8,7 @@ use rcon_proto::{
     Bytes,
     binds::is_path,
     v1,
-    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, local_name, settings_hash},
+    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, cluster_name, local_name, settings_hash},
 };
 use rcon_session::ledger::{Ledger, Validity};
 use rcon_types::{Backoff, Failure, FailureKind};
@@ -62,8 +62,7 @@ impl VolumeInventory {
 
     /// Returns when the managers know the volumes as they are now, or cannot be told soon.
     pub async fn publish(&self) {
-        let mut ticket = 0;
-        self.requested.send_modify(|requested| (ticket, *requested) = (*requested + 1, *requested + 1));
+        let ticket = self.request();
         if self.membership.view().is_some_and(|view| view.link.current().is_some()) {
             let _ = timeout(VOLUME_REPORT_WAIT, self.served.subscribe().wait_for(|served| *served >= ticket)).await;
         }
@@ -74,13 +73,19 @@ impl VolumeInventory {
     /// # Errors
     /// When the managers cannot be told.
     pub async fn confirm(&self) -> Result<(), Failure> {
-        let mut ticket = 0;
-        self.requested.send_modify(|requested| (ticket, *requested) = (*requested + 1, *requested + 1));
+        let ticket = self.request();
         let is_served = self.served.subscribe().wait_for(|served| *served >= ticket).await.is_ok_and(|served| *served != u64::MAX);
         if is_served && *self.ledger.validity().borrow() == Validity::Confirmed {
             return Ok(());
         }
         Err(Failure::new(FailureKind::Unavailable, "this node could not report its volumes"))
+    }
+
+    /// Asks for a report, and returns the number of this request.
+    fn request(&self) -> u64 {
+        let mut ticket = 0;
+        self.requested.send_modify(|requested| (ticket, *requested) = (*requested + 1, *requested + 1));
+        ticket
     }
 
     /// Reports whenever something has changed or a manager asks, for ever.
@@ -207,11 +212,11 @@ fn may_change_volumes(event: &Result<Event, RecvError>) -> bool {
 
 /// A volume as it is reported. One that has the marks of a bound path stands for that path.
 pub fn node_volume(summary: VolumeSummary) -> v1::NodeVolume {
-    let VolumeSummary { name, record, content, uses, copy_id, imported, is_gone, had_files, equals_seed, .. } = summary;
-    let device = record.as_ref().and_then(|record| record.options.get("device"));
-    let path = device.filter(|path| is_path(path) && local_name(path) == name.as_str()).cloned();
+    let VolumeSummary { name, record, content, uses, copy_id, imported, missing_mount, is_gone, equals_seed, .. } = summary;
+    let path = record.as_ref().map(|record| cluster_name(name.as_str(), &record.options)).filter(|name| is_path(name)).map(str::to_owned);
     let content = match content {
-        VolumeContent::Lost if path.is_some() && is_gone && !had_files => v1::VolumeContent::Absent,
+        // The managers forget it if its services were removed. Otherwise this node rejects their tasks if it has had files.
+        VolumeContent::Lost if path.is_some() && is_gone && missing_mount.is_none() => v1::VolumeContent::Absent,
         VolumeContent::Empty => v1::VolumeContent::Empty,
         VolumeContent::Data => v1::VolumeContent::Data,
         VolumeContent::InUse => v1::VolumeContent::InUse,
@@ -272,7 +277,7 @@ mod tests {
     use super::*;
 
     /// The marks of a path whose directory is gone.
-    fn gone(path: &str, had_files: bool) -> VolumeSummary {
+    fn gone(path: &str, is_unmounted: bool) -> VolumeSummary {
         let (name, options) = (local_name(path).parse().unwrap(), [("device".to_owned(), path.to_owned())].into());
         let record = VolumeRecord { name, driver: "local".into(), options, labels: BTreeMap::new(), anonymous: false, created_ms: 5 };
         VolumeSummary {
@@ -282,15 +287,15 @@ mod tests {
             uses: Vec::new(),
             copy_id: Some(7),
             imported: false,
-            missing_mount: None,
+            missing_mount: is_unmounted.then(|| path.into()),
             is_gone: true,
-            had_files,
+            had_files: true,
             equals_seed: false,
         }
     }
 
     #[test]
-    fn a_path_has_one_entry_and_is_lost_only_if_it_had_files() {
+    fn a_path_has_one_entry_and_is_lost_only_if_its_disk_is_not_mounted() {
         use v1::VolumeContent::{Absent, Data, Lost};
         let seen = vec![("/a".to_owned(), (PathContent::Absent, 0)), ("/c".to_owned(), (PathContent::Data, 9))];
         let volumes = with_paths(vec![gone("/a", true), gone("/b", false)], seen);

@@ -13,7 +13,7 @@ use rcon_proto::{
     v1::{self, session_down::Down, session_up::Up},
 };
 use rcon_rpc::tonic::{Status, Streaming};
-use rcon_state::State;
+use rcon_state::{PathWatch, State};
 use rcon_types::{Failure, FailureKind, NodeId, Revision};
 use tokio::{
     sync::mpsc::{Permit, Sender, error::SendError},
@@ -83,6 +83,7 @@ async fn serve(
         throttle: is_large.then_some(&shared.whole_sets),
         describing: JoinSet::new(),
         pieces: VecDeque::new(),
+        paths: PathWatch::default(),
         dirty: true,
         applied: 0,
         confirmed: 0,
@@ -124,6 +125,7 @@ struct Session<'a> {
     describing: JoinSet<Result<v1::Applied, Failure>>,
     /// The rest of a large message.
     pieces: VecDeque<v1::SessionDown>,
+    paths: PathWatch,
     /// Whether something may have to be sent: at first, and when the feed says so.
     dirty: bool,
     /// The revision that the node last said it has applied.
@@ -232,7 +234,7 @@ impl Session<'_> {
             return self.refuse(&batch.after, permit);
         }
         // Tasks wait for the report that the next beat asks for.
-        if batch.after.awaits_path_report(self.node) {
+        if self.paths.awaits_report(&batch.after, self.node) {
             self.next_tick = Instant::now();
         }
         let mut next = self.outbox.next(&batch, &self.feed, self.applied);

@@ -1,7 +1,10 @@
 //! Stores which volumes a node has.
 
+use std::collections::BTreeSet;
+
 use rcon_planner::volumes::{claim_used_paths, inventory_update};
 use rcon_proto::{
+    binds::is_path,
     v1,
     volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES},
 };
@@ -25,6 +28,8 @@ pub(super) async fn report(
     let mut state = shared.replica.read().await?;
     let epoch = state.epoch();
     migrate::restrict_volumes(&state, &mut report);
+    let names = report.volumes.iter().map(|volume| volume.name.as_str());
+    let new_paths: Vec<&str> = names.filter(|name| is_path(name) && state.reported_path(name, node).is_none()).collect();
     while let Some(update) = inventory_update(&state, node, &report) {
         let is_last = update.is_last;
         shared.replica.propose(Change::new(vec![v1::op::Op::UpdateVolumeInventory(update)]), &state).await?;
@@ -33,8 +38,15 @@ pub(super) async fn report(
             break;
         }
     }
-    if !claim_used_paths(&state, node).edit.claims.is_empty() {
-        run(shared, false, |state| Ok(claim_used_paths(state, node))).await?;
+    // The claims of other nodes' tasks wait for the last first report of a path.
+    let mut nodes = BTreeSet::from([node]);
+    for path in new_paths.into_iter().filter(|path| state.nodes_awaited_for(path).is_empty()) {
+        nodes.extend(state.reported_volumes(path).map(|(other, _)| other));
+    }
+    for node in nodes {
+        if !claim_used_paths(&state, node).edit.claims.is_empty() {
+            run(shared, false, |state| Ok(claim_used_paths(state, node))).await?;
+        }
     }
     let bound_paths = state.bound_paths().into_iter().map(str::to_owned).collect();
     let identities = state.unstored_copy_ids(node).map(|(name, identity)| (name.to_owned(), identity)).collect();

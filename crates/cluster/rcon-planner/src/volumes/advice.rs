@@ -70,7 +70,7 @@ impl Advice<'_> {
                 format!("give the mount that name, or start empty with `rconctl volume forget {name}`"),
             ),
             Obstacle::Unreported { name, nodes } if is_path(name) => waiting(format!(
-                "waiting for {} to look for `{name}`; `rconctl node ls` shows the nodes",
+                "waiting for {} to look for `{name}`, which an outdated node does after its upgrade; `rconctl node ls` shows the nodes",
                 node_list(self.state, name, nodes)
             )),
             Obstacle::Unreported { name, nodes } => {

@@ -10,7 +10,7 @@ use rcon_proto::{
     convert::id_bytes,
     v1::{self, VolumeContent},
 };
-use rcon_state::State;
+use rcon_state::{State, migrate::is_outdated};
 use rcon_types::{NodeId, ServiceId};
 
 use super::{
@@ -58,23 +58,56 @@ pub(super) fn data(state: &State, template: &v1::Template, slot: u64) -> Vec<Slo
     paths.into_iter().filter(is_data).map(volume).collect()
 }
 
+/// The node on which the template's stack was deployed with relative binds, if the constraints allow it.
+pub(super) fn origin(state: &State, template: &v1::Template) -> Option<NodeId> {
+    let origin = NodeId::from_slice(&state.spec_named(&template.service_name)?.origin_node_id).ok()?;
+    constraint::satisfied(template.task.as_ref(), state.node(origin)?).then_some(origin)
+}
+
 /// The nodes that suit a bind which ties nothing, unless all do.
 ///
-/// Where some nodes mount a file server, the others have at most its mount point, unless one is that server.
-pub(super) fn suiting_nodes(state: &State, template: &v1::Template, path: &str, make_missing: bool) -> Option<BTreeSet<NodeId>> {
+/// Where some nodes mount a file server, the others have at most its mount point, unless one is that server. Where the origin has files,
+/// those of other nodes may be of another checkout.
+pub(super) fn suiting_nodes(
+    state: &State,
+    template: &v1::Template,
+    path: &str,
+    make_missing: bool,
+    origin: Option<NodeId>,
+) -> Option<BTreeSet<NodeId>> {
     let is_eligible = |node: &NodeId| state.node(*node).is_some_and(|node| constraint::satisfied(template.task.as_ref(), node));
+    let has_content = |there: &v1::NodeVolume| there.has_files() || there.content() == VolumeContent::NoDirectory;
     let external: Vec<NodeId> = state.reported_volumes(path).filter(|(_, there)| there.is_external()).map(|(node, _)| node).collect();
+    let original = origin.and_then(|node| state.reported_volume(path, node)).filter(|there| external.is_empty() && has_content(there));
     let needs_external = external.iter().any(is_eligible);
-    let suits = |there: &v1::NodeVolume| {
-        if external.is_empty() { !there.is_absent() } else { there.is_external() || (!needs_external && there.has_files()) }
+    let needs_content = state.reported_volumes(path).any(|(node, there)| has_content(there) && is_eligible(&node));
+    let suits = |node: &NodeId| match (original, state.reported_path(path, *node)) {
+        (Some(original), there) => {
+            Some(*node) == origin || there.is_some_and(|there| there.directory_id != 0 && there.directory_id == original.directory_id)
+        }
+        (None, None) => true,
+        (None, Some(there)) if !external.is_empty() => there.is_external() || (!needs_external && there.has_files()),
+        (None, Some(there)) => has_content(there) || !(needs_content || there.is_absent()),
     };
     // Any node can make an empty directory.
     state.reported_volumes(path).find(|(_, there)| !make_missing || there.has_files() || !is_local_directory(there))?;
-    let nodes: BTreeSet<NodeId> = state.nodes().map(|(id, _)| id).filter(|id| state.reported_path(path, *id).is_none_or(suits)).collect();
+    let nodes: BTreeSet<NodeId> = state.nodes().map(|(id, _)| id).filter(suits).collect();
     (nodes.len() < state.node_count()).then_some(nodes)
 }
 
+/// The nodes whose report a first claim on a path needs. An outdated node sends none, and counts only if its tasks write there.
+pub(super) fn unreported_nodes(state: &State, path: &str) -> Vec<NodeId> {
+    let writes = |task: &v1::Task| {
+        let mut binds = state.template_of(task).into_iter().flat_map(|template| tracked(state, template, task.slot));
+        (task.is_active() || task.running_ms != 0) && binds.any(|(own, mount, _)| own == path && !mount.read_only)
+    };
+    let outdated = state.nodes().filter(|(_, node)| is_outdated(state, node)).map(|(id, _)| id);
+    outdated.filter(|node| state.tasks_of_node(*node).any(|(_, task)| writes(task))).chain(state.nodes_awaited_for(path)).collect()
+}
+
 /// Claims for the directories that the tasks of a node write to without one, as those from before an upgrade do.
+///
+/// A path waits for the reports of the other nodes, which may mount it from this one.
 #[must_use]
 pub fn claim_used_paths(state: &State, node: NodeId) -> Decision<()> {
     let mut edit = v1::EditVolumes::default();
@@ -83,7 +116,12 @@ pub fn claim_used_paths(state: &State, node: NodeId) -> Decision<()> {
         for (name, ..) in tracked(state, template, task.slot).filter(|(_, mount, _)| !mount.read_only) {
             let (service, slot, copy) = (template.service_name.clone(), task.slot, state.volume_copy(&name, node));
             let is_open = state.volume_claim(&service, slot, &name).is_none() && copy.is_none_or(v1::VolumeCopy::is_mountable);
-            if is_open && state.reported_volume(&name, node).is_some_and(is_local_directory) && edit.claims.len() < MAX_NEW_CLAIMS {
+            if is_open
+                && edit.claims.len() < MAX_NEW_CLAIMS
+                && state.reported_volume(&name, node).is_some_and(is_local_directory)
+                && state.reported_volumes(&name).all(|(_, there)| is_local_directory(there))
+                && state.nodes_awaited_for(&name).is_empty()
+            {
                 let copy = copy.cloned().unwrap_or_else(|| record(state, &name, node));
                 edit.copies.push(v1::VolumeCopy { used: true, may_be_empty: copy.may_be_empty || is_runtime_path(&name), ..copy });
                 edit.claims.push(v1::VolumeClaim { service, slot, name, node_id: id_bytes(node), started: true, ..Default::default() });

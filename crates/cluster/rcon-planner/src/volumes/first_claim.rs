@@ -10,7 +10,7 @@ use rcon_state::State;
 use rcon_types::NodeId;
 
 use super::{
-    lost_history,
+    binds, lost_history,
     mounts::{self, SlotVolume},
     needs::{Effect, Obstacle, Place},
     resolver::Placed,
@@ -190,9 +190,7 @@ impl FirstClaim<'_> {
 
     /// Of a path: the node on which the stack was deployed, if the constraints allow it.
     fn origin(&self) -> Option<NodeId> {
-        let spec = self.state.spec_named(&self.template.service_name).filter(|_| is_path(self.name))?;
-        let origin = NodeId::from_slice(&spec.origin_node_id).ok()?;
-        constraint::satisfied(self.template.task.as_ref(), self.state.node(origin)?).then_some(origin)
+        binds::origin(self.state, self.template).filter(|_| is_path(self.name))
     }
 
     /// Whether constraints allow this service, and no other user of the volume, on the node, and keep it from all their copies.

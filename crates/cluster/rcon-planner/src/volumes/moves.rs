@@ -14,7 +14,7 @@ use rcon_proto::{
     v1::{self, VolumeCopyState, VolumeMovePhase},
     volumes::kept_original_hint,
 };
-use rcon_state::{Slot, State};
+use rcon_state::{Slot, State, migrate::is_outdated};
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::{
@@ -55,6 +55,10 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
     }
     let mut answer = describe(state, &copies, to);
     let claims = || copies.iter().flat_map(|copy| state.claims_on(&copy.name, Some(from)));
+    if claims().any(|claim| !claim.target.is_empty()) && state.node(to).is_some_and(|node| is_outdated(state, node)) {
+        let message = format!("node {} is outdated, and would start a task without its anonymous volume", node_name(state, name, to));
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("upgrade it, or choose another node"));
+    }
     claims().try_for_each(|claim| check_name_on(state, claim, to))?;
     if let Some(why) = arrivals(state, &copies, to).into_iter().find_map(|(claim, why)| why.filter(|_| is_running(state, claim))) {
         let hint = "choose another node, or change the service or that node first";

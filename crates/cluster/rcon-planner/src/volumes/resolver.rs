@@ -27,9 +27,11 @@ pub(crate) struct Resolver<'a> {
     namesakes: BTreeSet<ServiceId>,
     surveys: BTreeMap<String, Survey>,
     unreported: Option<Vec<NodeId>>,
-    /// By the path of a bind that ties nothing.
-    suiting: BTreeMap<String, Result<Option<BTreeSet<NodeId>>, Obstacle>>,
+    /// By the path of a bind that ties nothing, and the origin that counts.
+    suiting: BTreeMap<(String, Option<NodeId>), Suiting>,
 }
+
+type Suiting = Result<Option<BTreeSet<NodeId>>, Obstacle>;
 
 pub(super) type Placed = Result<(Place, Effect), Obstacle>;
 
@@ -65,12 +67,14 @@ impl<'a> Resolver<'a> {
     /// A bind that ties nothing still needs a node that has its path.
     fn add_other_binds(&mut self, slot: u64, needs: &mut Needs) -> Result<(), Obstacle> {
         let (state, template) = (self.state, self.template);
+        // A slot whose data is elsewhere has left the origin.
+        let origin = binds::origin(state, template).filter(|origin| needs.allows(*origin));
         for (name, _, bind) in binds::tracked(state, template, slot) {
             if needs.volumes.iter().any(|need| need.name == name) {
                 continue;
             }
-            let suiting = self.suiting.entry(name.clone()).or_insert_with(|| match state.nodes_awaited_for(&name) {
-                nodes if nodes.is_empty() => Ok(binds::suiting_nodes(state, template, &name, bind.make_missing)),
+            let suiting = self.suiting.entry((name.clone(), origin)).or_insert_with(|| match state.nodes_awaited_for(&name) {
+                nodes if nodes.is_empty() => Ok(binds::suiting_nodes(state, template, &name, bind.make_missing, origin)),
                 nodes => Err(Obstacle::Unreported { name: name.clone(), nodes }),
             });
             needs.volumes.extend(suiting.clone()?.map(|nodes| Need { name, place: Place::External(nodes), effect: Effect::Nobody }));
@@ -181,7 +185,7 @@ impl<'a> Resolver<'a> {
         let (state, template, name) = (self.state, self.template, volume.name.as_str());
         let tried = self.tasks_of_slot(slot).filter_map(v1::Task::node).collect();
         let must_exist = self.must_exist(volume);
-        let awaited = is_path(name).then(|| state.nodes_awaited_for(name));
+        let awaited = is_path(name).then(|| binds::unreported_nodes(state, name));
         let unreported: &[NodeId] = match &awaited {
             Some(nodes) => nodes,
             None => self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect()),

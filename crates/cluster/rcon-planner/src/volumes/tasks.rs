@@ -56,11 +56,13 @@ pub(crate) fn lacks_anonymous_volume(state: &State, task: &v1::Task) -> bool {
         return state.anonymous_claims(template, task.slot).any(|claim| names().all(|name| *name != claim.name));
     }
     // A global slot has no claims. Its node chooses the volumes when it prepares the task.
-    let has_ended_since =
-        |old: &v1::Task| old.state().is_finished() && old.status.as_ref().is_some_and(|end| end.time_ms > task.assigned_ms);
+    let has_ended_since = |old: &v1::Task| old.status.as_ref().is_some_and(|end| end.time_ms > task.assigned_ms);
     let service = ServiceId::from_slice(&task.service_id).ok().filter(|_| task.desired_state() == TaskState::Ready);
-    let mut tasks = service.into_iter().flat_map(|service| state.tasks_of_slot(service, Slot::of(task)));
-    tasks.any(|(_, old)| has_ended_since(old) && old.changed_volumes().next().is_some())
+    let tasks = service.into_iter().flat_map(|service| state.tasks_of_slot(service, Slot::of(task))).map(|(_, old)| old);
+    let (late, early): (Vec<&v1::Task>, Vec<&v1::Task>) =
+        tasks.filter(|old| old.state().is_finished()).partition(|old| has_ended_since(old));
+    let was_kept = |name: &str| early.iter().flat_map(|old| old.changed_volumes()).any(|volume| volume.name == name);
+    late.iter().flat_map(|old| old.changed_volumes()).any(|volume| !was_kept(&volume.name))
 }
 
 /// Whether one of an assigned task's volumes is being moved, or is not the copy of its slot any more.

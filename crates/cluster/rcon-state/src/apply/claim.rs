@@ -101,18 +101,22 @@ impl Transition {
     }
 
     /// Gives a task's slot the anonymous volumes that the task has just changed, except where the slot has one already.
+    ///
+    /// Through `volumes_from`, several slots report one volume. Each claims it, whichever is first.
     pub(super) fn claim_changed_volumes(&mut self, task: &v1::Task, changed: Vec<v1::AnonymousVolume>) {
         let Some(node) = task.node().filter(|_| task.slot > 0 && !changed.is_empty()) else { return };
         let Some(service) = self.state.template_of(task).map(|template| template.service_name.clone()) else { return };
         for v1::AnonymousVolume { name, target, .. } in changed.into_iter().take(MAX_ANONYMOUS_VOLUMES) {
-            let is_taken = self.state.volume_copies(&name).next().is_some()
+            let is_taken = self.state.volume_copies(&name).any(|(other, copy)| other != node || !copy.is_current())
                 || self.state.claims_of_slot(&service, task.slot).any(|claim| claim.target == target);
             if is_taken || name.parse::<VolumeName>().is_err() || !target.starts_with('/') {
                 continue;
             }
-            // No label can say that its service empties it.
-            let copy = self.new_copy(Claimant { service: &service, slot: task.slot, node }, &name, None, 0);
-            self.store_copy(self.observed(v1::VolumeCopy { used: true, may_be_empty: true, ..copy }));
+            if self.state.volume_copy(&name, node).is_none() {
+                // No label can say that its service empties it.
+                let copy = self.new_copy(Claimant { service: &service, slot: task.slot, node }, &name, None, 0);
+                self.store_copy(self.observed(v1::VolumeCopy { used: true, may_be_empty: true, ..copy }));
+            }
             let (service, node_id) = (service.clone(), task.node_id.clone());
             let claim =
                 self.dated(v1::VolumeClaim { service, slot: task.slot, name, node_id, started: true, target, ..Default::default() });

@@ -40,6 +40,7 @@ impl Transition {
         for volume in &update.changed {
             self.check_volume_name(&volume.name)?;
             let had_record = self.state.reported_volume(&volume.name, node).is_some_and(|old| old.created_ms != 0);
+            self.note_emptied_directory(volume, node);
             self.state.workloads.volumes.write_reported(node, &volume.name, Some(volume.clone()));
             // A path keeps its entry when its directory, or the node's record of it, is removed.
             if is_path(&volume.name) && (volume.is_absent() || (had_record && volume.created_ms == 0)) {
@@ -215,6 +216,17 @@ impl Transition {
             let is_first = !copy.has_earlier_report;
             let copy = v1::VolumeCopy { awaits_report: is_first, has_earlier_report: is_first, ..copy };
             self.volumes_mut().write_copy(&copy.name.clone(), node, Some(copy));
+        }
+    }
+
+    /// Before a report is stored: a directory that has lost its files and is still the same one was emptied, and not unmounted.
+    fn note_emptied_directory(&mut self, volume: &v1::NodeVolume, node: NodeId) {
+        let was_filled = |old: &v1::NodeVolume| old.has_files() && old.directory_id != 0 && old.directory_id == volume.directory_id;
+        if volume.content() == VolumeContent::Empty
+            && self.state.reported_volume(&volume.name, node).is_some_and(was_filled)
+            && let Some(copy) = self.state.volume_copy(&volume.name, node).filter(|copy| copy.had_files).cloned()
+        {
+            self.volumes_mut().write_copy(&volume.name, node, Some(v1::VolumeCopy { had_files: false, ..copy }));
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use imbl::OrdSet;
 use rcon_proto::{binds::is_path, v1, volumes::MAX_REPORTED_VOLUMES};
 use rcon_types::{NodeId, ServiceId};
 
@@ -13,6 +14,24 @@ use crate::{
 
 /// The most paths of specifications, and the most paths of copies, that nodes are asked about.
 const MAX_PATHS: usize = MAX_REPORTED_VOLUMES / 4;
+
+/// Answers [`State::awaits_path_report`] for one node again and again. After a no, it looks only when a service with binds has changed.
+#[derive(Debug, Default)]
+pub struct PathWatch {
+    reported: Option<OrdSet<(String, bool, ServiceId)>>,
+}
+
+impl PathWatch {
+    /// Whether the node has yet to report a path that a service binds.
+    pub fn awaits_report(&mut self, state: &State, node: NodeId) -> bool {
+        let paths = &state.workloads.index.bound_paths;
+        if !state.has_slot_data() || self.reported.as_ref().is_some_and(|reported| reported.ptr_eq(paths)) {
+            return false;
+        }
+        self.reported = (!state.awaits_path_report(node)).then(|| paths.clone());
+        self.reported.is_none()
+    }
+}
 
 impl State {
     /// The paths for which each node's inventory is to have an entry.

@@ -39,7 +39,7 @@ pub struct AnonymousVolume {
 }
 
 impl Engine {
-    /// The anonymous volumes that a task's container can write to, except at scratch paths, by target. None without that container.
+    /// The anonymous volumes that a task's container can write to and that are worth keeping, by target. None without that container.
     ///
     /// Those that have changed are kept, on disk when this returns. They stay listed, also for the later tasks of a global service.
     ///
@@ -56,9 +56,12 @@ impl Inner {
     /// As [`Engine::anonymous_volumes`]. It does nothing for a container that belongs to no task.
     pub(super) async fn keep_changed_volumes(self: &Arc<Self>, record: &Arc<ContainerRecord>) -> Result<Vec<AnonymousVolume>, EngineError> {
         let mut found = Vec::new();
-        for point in record.mounts.iter().filter(|point| record.id.task().is_some() && !point.read_only && !is_scratch(&point.target)) {
+        for point in record.mounts.iter().filter(|point| record.id.task().is_some() && !point.read_only) {
             let volume = point.volume().and_then(|name| self.volumes.table.get(name));
             let Some(volume) = volume.filter(|volume| volume.record.is_directory()) else { continue };
+            if !is_worth_keeping(&point.target, volume.record.labels.contains_key(labels::SEED_DIGEST)) {
+                continue;
+            }
             let (name, target) = (volume.record.name.clone(), point.target.clone());
             if volume.record.anonymous {
                 let (inner, container, checked, at) = (self.clone(), record.clone(), name.clone(), target.clone());
@@ -155,6 +158,11 @@ impl Inner {
     }
 }
 
+/// Whether changes of an anonymous volume count. Those of a file that a deploy has brought do at any path.
+pub(super) fn is_worth_keeping(target: &str, has_seed: bool) -> bool {
+    has_seed || !is_scratch(target)
+}
+
 /// The targets and subpaths with which a container mounts a volume.
 fn mounts_of<'record>(container: &'record ContainerRecord, volume: &VolumeName) -> impl Iterator<Item = (&'record str, &'record str)> {
     container.mounts.iter().filter_map(move |point| match &point.source {
@@ -174,4 +182,14 @@ fn is_kept_for(volume: &VolumeRecord, container: &ContainerRecord) -> bool {
     let label = |key: &str| volume.labels.get(key).map_or("", String::as_str);
     let slot = (label(labels::SERVICE), label(labels::SLOT));
     label(labels::CONTAINERS).contains(&container.id.to_string()) || (slot.1 == labels::GLOBAL_SLOT && slot == slot_of(container))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_seeded_volume_is_kept_at_a_scratch_path() {
+        assert!(is_worth_keeping("/var/log/audit.log", true) && is_worth_keeping("/data", false) && !is_worth_keeping("/var/log", false));
+    }
 }

@@ -12,12 +12,13 @@ use std::{
 };
 
 use rcon_oci::{MountKind, MountSpec};
-use rcon_types::{ContainerId, Mount, MountSource, VolumeName, mount::Propagation, mount::Recursion, mount::is_scratch};
+use rcon_types::{ContainerId, Mount, MountSource, VolumeName, mount::Propagation, mount::Recursion};
 use tokio::{sync::MutexGuard, time::timeout};
 
 use crate::{
     engine::{
         Inner, blocking,
+        changed_volumes::is_worth_keeping,
         volumes::{Volumes, random_name},
     },
     error::EngineError,
@@ -175,7 +176,7 @@ impl Inner {
             };
             // A seed has all files of its volume.
             let subpath = if seed.is_some() { String::new() } else { subpath };
-            let may_be_kept = record.id.task().is_some() && !point.read_only && !is_scratch(&target);
+            let may_be_kept = record.id.task().is_some() && !point.read_only && is_worth_keeping(&target, seed.is_some());
             let filling = Filling { volumes, root, target, name: name.clone(), subpath, seed };
             match self.volumes.table.get(&name) {
                 // A new volume has no subdirectory, and its root is not what is mounted.

@@ -34,7 +34,7 @@ pub enum PathContent {
 pub struct PathReader(Arc<BindReader<(PathContent, u64)>>);
 
 impl PathReader {
-    /// What is there, and a number that is equal on hosts that see the same directory, or 0. A path that hangs is as it was read last.
+    /// What is there, and a number that is equal on hosts that see the same one, or 0. A path that hangs is as it was read last.
     pub async fn read(&self, path: &str) -> (PathContent, u64) {
         let owned = PathBuf::from(path);
         if let Err(error) = self.0.read_with(move || look(&owned), BIND_REPORT).await {
@@ -51,14 +51,14 @@ fn look(path: &Path) -> (PathContent, u64) {
         return (PathContent::External, 0);
     }
     match fs::metadata(path) {
-        Ok(found) if found.is_dir() => {
+        Ok(found) => {
             // Clones of a disk have equal numbers and times, but only hosts with one kernel can share a local directory.
             let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id");
             let identity = boot.map(|boot| format!("{boot} {} {} {:?}", found.dev(), found.ino(), found.created().ok()));
-            let content = if snapshot.listing.is_empty { PathContent::Empty } else { PathContent::Data };
+            let directory = if snapshot.listing.is_empty { PathContent::Empty } else { PathContent::Data };
+            let content = if found.is_dir() { directory } else { PathContent::NoDirectory };
             (content, identity.map_or(0, |identity| hash(path, identity.as_bytes())))
         }
-        Ok(_) => (PathContent::NoDirectory, 0),
         Err(_) if snapshot.listing.is_gone => (PathContent::Absent, 0),
         Err(_) => (PathContent::Data, 0),
     }
@@ -74,7 +74,7 @@ mod tests {
         let (rows, (content, id)) = (dir.path().join("rows"), look(dir.path()));
         assert_eq!((content, look(&rows)), (PathContent::Empty, (PathContent::Absent, 0)));
         fs::write(&rows, "").unwrap();
-        assert_eq!((look(dir.path()), look(&rows)), ((PathContent::Data, id), (PathContent::NoDirectory, 0)));
-        assert_ne!(id, 0);
+        assert_eq!((look(dir.path()), look(&rows).0), ((PathContent::Data, id), PathContent::NoDirectory));
+        assert!(id != 0 && ![0, id].contains(&look(&rows).1));
     }
 }

@@ -3,7 +3,7 @@
 use rcon_engine::{VolumeContent, VolumeRequest, VolumeSummary, VolumeUse};
 use rcon_membership::volume_inventory::{NO_CLAIM, node_volume};
 use rcon_proto::{
-    binds::is_path,
+    binds::{is_path, is_runtime_path},
     v1,
     volumes::{MAY_BE_EMPTY_LABEL, local_name},
 };
@@ -60,7 +60,7 @@ impl Volumes {
     /// Before a task is restarted in place. Its first run has created all its volumes.
     pub async fn check_restart(&self, service: &str, task: &v1::Task) -> Result<(), Failure> {
         for claim in &task.volumes {
-            self.check_claim(&v1::TaskVolume { must_exist: true, ..claim.clone() }).await?;
+            self.check_claim(&v1::TaskVolume { must_exist: !is_runtime_path(&claim.name), ..claim.clone() }).await?;
         }
         self.record_unclaimed(service, task).await
     }

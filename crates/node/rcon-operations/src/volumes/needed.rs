@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_engine::{VolumeContent, VolumeInfo, VolumeRecord, volume_labels};
-use rcon_peers::volumes::cluster_name;
-use rcon_proto::{v1, volumes::local_name};
+use rcon_proto::{
+    v1,
+    volumes::{cluster_name, local_name},
+};
 use rcon_types::{Failure, FailureKind, VolumeName, filter};
 use tracing::{debug, info};
 

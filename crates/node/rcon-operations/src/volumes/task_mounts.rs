@@ -24,8 +24,8 @@ impl Volumes {
         let mut kept = if task.slot == 0 { self.inherited(template).await? } else { BTreeMap::new() };
         kept.extend(task.volumes.iter().filter(|claim| !claim.target.is_empty()).map(|claim| (claim.target.clone(), claim.name.clone())));
         for (target, name) in kept {
-            let subpath = self.engine.volume(&name).ok().and_then(|mut volume| volume.record.labels.remove(SUBPATH));
-            mount_kept(&mut request.mounts, target, name, subpath.unwrap_or_default());
+            let labels = self.engine.volume(&name).map(|volume| volume.record.labels).unwrap_or_default();
+            mount_kept(&mut request.mounts, target, name, &labels);
         }
         for mount in &mut request.mounts {
             if let (Some(Source::Volume(volume)), Some(image)) = (&mut mount.source, seeds.get(&mount.target))
@@ -75,16 +75,20 @@ fn seed_digest<'template>(template: &'template v1::Template, target: &str) -> Op
     Some(&template.task.as_ref()?.seed(target)?.digest)
 }
 
-/// Mounts a kept volume, unless something other than an anonymous volume is mounted at its target.
-fn mount_kept(mounts: &mut Vec<v1::Mount>, target: String, name: String, subpath: String) {
+/// Mounts a kept volume, unless something other than an anonymous volume is mounted at its target. One that a deploy has filled
+/// needs a mount to replace.
+fn mount_kept(mounts: &mut Vec<v1::Mount>, target: String, name: String, own_labels: &BTreeMap<String, String>) {
+    let subpath = own_labels.get(SUBPATH).cloned().unwrap_or_default();
     let labels = [(WAS_ANONYMOUS.to_owned(), String::new())].into();
     let kept = v1::VolumeMount { name, subpath, labels, no_copy: true, ..Default::default() };
     match mounts.iter_mut().find(|mount| clean_target(&mount.target).is_ok_and(|clean| clean == target)).map(|mount| &mut mount.source) {
-        None => mounts.push(v1::Mount { target, read_only: false, source: Some(Source::Volume(kept)) }),
+        None if !own_labels.contains_key(SEED_DIGEST) => {
+            mounts.push(v1::Mount { target, read_only: false, source: Some(Source::Volume(kept)) })
+        }
         Some(Some(Source::Volume(volume))) if volume.name.is_empty() => {
             *volume = v1::VolumeMount { subpath: volume.subpath.clone(), ..kept }
         }
-        Some(_) => {}
+        _ => {}
     }
 }
 
@@ -100,8 +104,9 @@ mod tests {
         };
         let mut mounts = vec![mount("/a/", ""), mount("/b", "named")];
         for target in ["/a", "/b", "/c"] {
-            mount_kept(&mut mounts, target.into(), "kept".into(), String::new());
+            mount_kept(&mut mounts, target.into(), "kept".into(), &BTreeMap::new());
         }
+        mount_kept(&mut mounts, "/removed".into(), "seeded".into(), &[(SEED_DIGEST.to_owned(), String::new())].into());
         let sources = mounts.iter().map(|mount| match &mount.source {
             Some(Source::Volume(volume)) => format!("{} {} {}", mount.target, volume.name, volume.subpath),
             other => panic!("{other:?}"),
