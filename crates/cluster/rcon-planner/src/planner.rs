@@ -128,6 +128,12 @@ impl Cache {
                 _ => {}
             }
         }
+        // A reader without a claim gets no new version when the directory gets a writer, or another copy.
+        if changed.iter().any(|key| matches!(key, ObjectKey::Volumes | ObjectKey::Service(_))) {
+            for id in volumes::directory_readers(state) {
+                state.tasks_of_service(id).filter(|(_, task)| task.is_active()).for_each(|(_, task)| self.slot_changed(id, Slot::of(task)));
+            }
+        }
     }
 
     fn task_changed(&mut self, state: &State, id: TaskId) {

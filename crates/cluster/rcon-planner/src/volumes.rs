@@ -25,11 +25,12 @@ mod warnings;
 
 pub(crate) use advice::Advice;
 pub use binds::claim_used_paths;
+pub(crate) use binds::directory_readers;
 pub use commands::{Decision, adopt, forget};
 pub use inventory::inventory_update;
 pub(crate) use listing::node_name;
 pub use listing::recorded_copies;
-pub(crate) use mounts::{has_volumes, migration, writes_local_volumes};
+pub(crate) use mounts::{current_template, has_volumes, migration, writes_local_volumes};
 pub use moves::{begin_move, end_move};
 pub use name_clashes::check_names;
 pub use needed::{last_standbys, only_copies, services_needing};

@@ -4,13 +4,12 @@ mod listing;
 mod slot_move;
 mod unused_move;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use rcon_membership::{control::Control, members::Member};
 use rcon_proto::{
     convert::id_bytes,
     v1::{self, import_volume_request::Part},
-    volumes::local_name,
 };
 use rcon_rpc::{
     Channel,
@@ -165,12 +164,6 @@ impl ClusterVolumes {
         }
         answers
     }
-}
-
-/// What the cluster calls a node's volume: the path, if it is the record of a bound directory.
-#[must_use]
-pub fn cluster_name<'a>(name: &'a str, options: &'a BTreeMap<String, String>) -> &'a str {
-    options.get("device").filter(|path| local_name(path) == name).map_or(name, String::as_str)
 }
 
 /// Asks for the volumes whose names contain this one.

@@ -64,7 +64,10 @@ pub(super) fn nodes_to_ask(state: &State, stack: &str, request: &v1::DeployReque
     let binds = request.services.iter().flat_map(|service| &service.relative_binds);
     let names: BTreeSet<String> = binds.filter(|bind| !bind.is_file).map(|bind| name(stack, bind)).collect();
     let known = if names.is_empty() { BTreeSet::new() } else { known(state, stack) };
-    let mut nodes = BTreeSet::new();
+    // The directory of a removed service is forgotten if it is reported as gone before the service is back.
+    let specs = request.services.iter().filter_map(|service| service.spec.as_ref());
+    let paths = specs.filter(|spec| state.service_by_name(&spec.name).is_none()).flat_map(v1::ServiceSpec::bound_paths);
+    let mut nodes: BTreeSet<NodeId> = paths.flat_map(|(path, _)| state.volume_copies(&path)).map(|(node, _)| node).collect();
     for wanted in &names {
         let base = without_digest(wanted);
         let others = known.iter().filter(|other| without_digest(other) == base && **other != wanted.as_str());

@@ -7,13 +7,13 @@ use std::{
 
 use rcon_proto::{Bytes, v1};
 use rcon_state::{Slot, State};
-use rcon_types::{NodeId, TaskId, TemplateId};
+use rcon_types::{NodeId, TaskId};
 
 use super::{Room, Tables, room, takes_tasks};
 use crate::{
     sidecars::{self, Primaries},
     spec::is_current,
-    volumes::{Member, Needs, Obstacle, Resolver, Sharing},
+    volumes::{Member, Needs, Obstacle, Resolver, Sharing, current_template},
 };
 
 /// The most slots of one group that a placement considers.
@@ -132,8 +132,4 @@ impl<'a> Ties<'a> {
 
 fn names(sidecar: &v1::Template, primary: &v1::Template) -> bool {
     sidecars::of(sidecar).any(|name| name == primary.service_name)
-}
-
-fn current_template<'a>(state: &'a State, name: &str) -> Option<&'a v1::Template> {
-    state.template(TemplateId::from_slice(&state.service_named(name)?.template_id).ok()?)
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rcon_proto::{
-    binds::is_runtime_path,
+    binds::{is_path, is_runtime_path},
     convert::id_bytes,
     v1::{self, VolumeContent},
 };
@@ -129,6 +129,26 @@ pub fn claim_used_paths(state: &State, node: NodeId) -> Decision<()> {
         }
     }
     Decision { edit, answer: () }
+}
+
+/// The services whose tasks read a directory that counts as data. Other services decide that, also after a task was assigned.
+pub(crate) fn directory_readers(state: &State) -> BTreeSet<ServiceId> {
+    let readers = state.templates().filter(|template| data(state, template, 1).iter().any(|volume| !volume.writable));
+    readers.filter_map(|template| ServiceId::from_slice(&template.service_id).ok()).collect()
+}
+
+/// Whether a task reads an empty directory without a claim, and a slot has since created that directory on a node where it could run too.
+///
+/// The copies that an upgrade records have no creator, so it stops nothing.
+pub(super) fn misses_written_files(state: &State, task: &v1::Task, node: NodeId, volume: &SlotVolume) -> bool {
+    let (name, spec) = (volume.name.as_str(), state.template_of(task).and_then(|template| template.task.as_ref()));
+    let suits = |copy: &v1::VolumeCopy| copy.node().and_then(|id| state.node(id)).is_some_and(|there| constraint::satisfied(spec, there));
+    is_path(name)
+        && !volume.writable
+        && task.volumes.iter().all(|claimed| claimed.name != name)
+        && state.reported_path(name, node).is_some_and(|here| !here.has_files())
+        && state.volume_copy(name, node).is_none_or(|copy| !copy.is_current())
+        && current_copies(state, name).any(|copy| !copy.creator.is_empty() && suits(copy))
 }
 
 pub(super) fn is_local_directory(reported: &v1::NodeVolume) -> bool {

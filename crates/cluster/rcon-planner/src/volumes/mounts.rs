@@ -157,7 +157,7 @@ pub(crate) fn migration(state: &State) -> Vec<v1::EditVolumes> {
 }
 
 /// The template of new tasks of the service with this name.
-pub(super) fn current_template<'a>(state: &'a State, service: &str) -> Option<&'a v1::Template> {
+pub(crate) fn current_template<'a>(state: &'a State, service: &str) -> Option<&'a v1::Template> {
     template_of(state, state.service_by_name(service)?)
 }
 

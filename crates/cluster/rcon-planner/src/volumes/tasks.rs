@@ -70,9 +70,12 @@ pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
     let Some(node) = task.node().filter(|_| task.slot > 0) else { return false };
     let is_moving = |volume: &SlotVolume| state.volume_copy(&volume.name, node).is_some_and(|copy| copy.destination().is_some());
     task.volumes.iter().any(|volume| super::lost_history::replacement(state, &volume.name, node).is_some())
-        || mounts::of_task(state, task)
-            .iter()
-            .any(|volume| is_moving(volume) || is_superseded(state, task, volume) || super::standby::must_stop(state, task, volume))
+        || mounts::of_task(state, task).iter().any(|volume| {
+            is_moving(volume)
+                || is_superseded(state, task, volume)
+                || super::binds::misses_written_files(state, task, node, volume)
+                || super::standby::must_stop(state, task, volume)
+        })
 }
 
 /// Whether no task of this template may run in the slot of `old` before that has ended.

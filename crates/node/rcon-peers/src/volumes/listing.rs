@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::{Bytes, binds::is_path, v1};
-
-use super::cluster_name;
+use rcon_proto::{Bytes, binds::is_path, v1, volumes::cluster_name};
 
 /// Gives the listed volumes their slots and conditions, and adds the recorded ones that are lost or that no node could list.
 pub(super) fn add_records(listed: &mut Vec<v1::VolumeView>, recorded: Vec<v1::VolumeView>, filters: &[String]) {
