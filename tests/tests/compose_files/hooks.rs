@@ -96,7 +96,7 @@ fn hooks_run_once_around_a_task_also_across_a_restart_of_the_daemon() {
     h1.line("service update --detach --force shop_web").unwrap();
     deploy(&cluster, "broken", FAILING_HOOK);
     let failed = h1.wait_for_task_error("broken_app", "post_start hook 1 failed: exit code 3");
-    assert!(failed.state == "Failed" && failed.error.ends_with("10000 no such table"), "{failed:?}");
+    assert!(failed.state == "Failed" && failed.error.ends_with("10000 no such table\""), "{failed:?}");
     eventually("the task is replaced although its last hook never ends", || {
         let hooks = in_web("cat /log/hooks")?;
         ensure!(hooks == "first second third stop first second third", "{hooks}");

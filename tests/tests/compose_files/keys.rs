@@ -52,7 +52,7 @@ fn steps_precede_their_service_and_a_manual_job_waits_until_it_is_scaled() {
     let wait_for_page = |name: &str, expected: &str| {
         eventually(&format!("{name} serves {expected:?}"), || {
             let page = h1.line(&format!("service exec shop_client.1 timeout 5 wget -qO- http://{name}/"))?;
-            ensure!(page.split_whitespace().eq(expected.split(' ')), "{page}");
+            ensure!(page.lines().skip(1).eq(expected.split(' ')), "{page}");
             Ok(())
         });
     };

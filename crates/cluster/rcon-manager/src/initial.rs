@@ -222,7 +222,7 @@ mod tests {
             Founding { default_address_pools: vec!["224.0.0.0/8".parse().unwrap()], ..founding.clone() },
             Founding { subnet_length: 6, ..founding.clone() },
             Founding { encrypted_port: 4789, ..founding.clone() },
-            Founding { relay_port: ENCRYPTED_PORT, ..founding.clone() },
+            Founding { encrypted_port: 7000, relay_port: 7000, ..founding.clone() },
             Founding { certificate_life: Duration::from_secs(60), ..founding.clone() },
             Founding { control_address: "nowhere".to_owned(), ..founding.clone() },
         ];

@@ -38,7 +38,9 @@ impl<'a> Sharing<'a> {
         let (mut members, mut names, mut visited) = (vec![first], BTreeSet::new(), 0);
         while let Some((template, slot)) = members.get(visited).copied() {
             for name in local_names(self.state, (template, slot)).into_iter().filter(|name| names.insert(name.clone())) {
-                for user in self.slots.get(&name).into_iter().flatten() {
+                // Replicas that only read may each have a copy.
+                let is_written = mounts::is_written(self.state, &name);
+                for user in self.slots.get(&name).into_iter().flatten().filter(|(_, number)| is_written || *number == slot) {
                     let is_known = members.iter().any(|(other, number)| other.service_id == user.0.service_id && *number == user.1);
                     if !is_known && members.len() < MAX_SLOTS {
                         members.push(*user);
