@@ -294,7 +294,7 @@ fn a_volume_moves_to_another_node_with_all_its_files() {
     assert!(refused.contains("only managers"), "{refused}");
 
     assert_eq!(h1.run(&["volume", "move", "data", "h3"]).unwrap(), "data");
-    assert_eq!(places(), "data h3 tier=back");
+    assert_eq!(places(), "data h2 tier=back\ndata h3 tier=back");
     assert_eq!(shell(&h3, &["-v", "data:/d"], IMAGE, "cat /d/link; stat -c '%u:%g %a %h' /d/file").unwrap(), "kept\n12:34 640 2");
     // Where it is, one of its name is nobody's to overwrite.
     shell(&h2, &["-v", "data:/d"], IMAGE, "echo other > /d/file").unwrap();

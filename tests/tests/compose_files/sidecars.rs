@@ -49,10 +49,10 @@ fn a_sidecar_serves_the_port_of_its_primary_through_an_update_and_a_drain() {
         Ok(())
     });
 
-    let refusal = h1.fail(&["service", "rm", "home_vpn"]).unwrap();
-    assert!(refusal.contains("`home_client` runs beside `home_vpn`"), "{refusal}");
     let refusal = h1.fail(&["service", "update", "--publish-add", "8081:80", "home_client"]).unwrap();
     assert!(refusal.contains("cannot have published ports"), "{refusal}");
+    h1.line("service rm home_vpn").unwrap();
+    h1.wait_for_task_error("home_client", "a task of service home_vpn");
     h1.line("stack rm home").unwrap();
 }
 

@@ -55,10 +55,12 @@ fn a_move_fills_an_empty_volume_and_names_what_it_drops() {
     assert!(h1("! rconctl volume move spare h2").contains("`rconctl volume rm --force --node h2 spare`"));
     assert_eq!(h1("rconctl volume rm --force --node h2 spare >/dev/null; rconctl volume move spare h2"), "spare");
     assert_eq!(h1("rconctl volume move spare h2 || echo $?"), "error: volume `spare` is already on node `h2`\n1");
+    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete", "spare h1 obsolete", "spare h2"]);
+    h1("rconctl volume rm --node h1 spare");
     let missing = "error: node `h1` has no volume `spare`\n  hint: `rconctl volume ls --cluster` shows where the volumes are\n1";
     assert_eq!(h1("rconctl volume move --from h1 spare h2 || echo $?"), missing);
     h1("rconctl volume create spare; rconctl volume move spare h1");
-    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete", "spare h1"]);
+    wait_for_volumes(cluster.rconctl("h1"), &["data h1 db.1", "data h2 obsolete", "spare h1", "spare h2 obsolete"]);
     assert_eq!(h1("rconctl volume export spare | tar -xO"), "1");
 }
 

@@ -57,7 +57,7 @@ fn an_empty_volume_on_a_third_node_is_not_taken_for_the_source() {
     let Some(cluster) = machine_can().then(|| Cluster::one_manager(3)) else { return };
     let h1 = |script: &str| shell(&cluster, "h1", script);
     h1("echo kept >rows; tar -c rows | rconctl volume import data; rconctl volume create --node h3 data; rconctl volume move data h2");
-    assert_eq!(h1("rconctl volume ls --cluster --format {{.Node}}; rconctl volume export --node h2 data | tar -xO"), "h2\nh3\nkept");
+    assert_eq!(h1("rconctl volume ls --cluster --format {{.Node}}; rconctl volume export --node h2 data | tar -xO"), "h1\nh2\nh3\nkept");
 }
 
 #[test]

@@ -15,13 +15,12 @@ fn assert_change_fails_the_move(cluster: &Cluster, change: &str) {
     assert!(said.contains("stays on node `h2`") && said.contains("the latest change was to `orders`"), "{said}");
 }
 
-/// `left` is what h2 lists afterwards.
-fn assert_move_brings_the_change(cluster: &Cluster, left: &str) {
+fn assert_move_brings_the_change(cluster: &Cluster) {
     let describe = format!("{DATA}; stat -c '%a %u %y' orders; cat orders");
     let original = shell(cluster, "h2", &describe);
     assert!(!shell(cluster, "h1", MOVE).contains("warning"));
     assert_eq!(shell(cluster, "h1", &describe), original);
-    assert_eq!(shell(cluster, "h2", "rconctl volume ls -q"), left);
+    assert_eq!(shell(cluster, "h2", "rconctl volume ls -q"), "data");
 }
 
 #[test]
@@ -31,7 +30,7 @@ fn a_move_is_cancelled_if_a_file_that_has_been_copied_is_overwritten() {
     assert_change_fails_the_move(&cluster, "modified=$(stat -c %y orders); echo new >orders; touch -d \"$modified\" orders");
     wait_for_db(cluster.rconctl("h1"), "h2", 2);
     wait_for_volumes(cluster.rconctl("h1"), &["data h2 db.1"]);
-    assert_move_brings_the_change(&cluster, "data");
+    assert_move_brings_the_change(&cluster);
 }
 
 #[test]
@@ -40,7 +39,7 @@ fn a_move_without_slots_is_cancelled_if_a_file_that_has_been_copied_gets_another
     shell(&cluster, "h2", "rconctl volume create data");
     assert_change_fails_the_move(&cluster, "chmod 600 orders");
     assert_eq!(shell(&cluster, "h1", "rconctl volume ls -q"), "");
-    assert_move_brings_the_change(&cluster, "");
+    assert_move_brings_the_change(&cluster);
 }
 
 #[test]
@@ -50,7 +49,7 @@ fn a_cancelled_move_without_slots_keeps_the_empty_volume_and_the_disk_of_its_des
     shell(&cluster, "h1", "mkdir disk; mount --bind disk $(rconctl volume inspect -f {{.Mountpoint}} $(rconctl volume create data))");
     assert_change_fails_the_move(&cluster, "chown 7 orders");
     assert_eq!(shell(&cluster, "h1", "ls -A disk"), "");
-    assert_move_brings_the_change(&cluster, "");
+    assert_move_brings_the_change(&cluster);
     assert_eq!(shell(&cluster, "h1", "ls -A disk"), "orders\nrows");
 }
 
@@ -58,7 +57,7 @@ fn a_cancelled_move_without_slots_keeps_the_empty_volume_and_the_disk_of_its_des
 fn a_directory_that_a_script_recreates_after_a_move_is_removed_only_as_the_error_says() {
     let Some(cluster) = cluster(2) else { return };
     let path = shell(&cluster, "h2", "rconctl volume inspect -f {{.Mountpoint}} $(rconctl volume create data)");
-    shell(&cluster, "h1", MOVE);
+    shell(&cluster, "h1", &format!("{MOVE}; rconctl volume rm --node h2 data"));
     shell(&cluster, "h2", &format!("mkdir -p {path}; echo late >{path}/orders"));
     for force in ["", "--force"] {
         let said = shell(&cluster, "h1", &format!("! rconctl volume rm {force} --node h2 data"));

@@ -11,6 +11,10 @@ use crate::v1::{self, TaskState};
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The label of a job that is a step of `pre_start`. It names the step's service, whose deploy removes a step that it no longer has.
 pub const PRE_START_LABEL: &str = "rcon.pre-start-of";
+/// The label of a scheduled job. With the value `forbid`, a time that passes during a run is skipped instead of made up.
+pub const CONCURRENCY_LABEL: &str = "rcon.concurrency";
+/// Precedes the IANA time zone at the start of a schedule.
+pub const TIME_ZONE_PREFIX: &str = "CRON_TZ=";
 /// The label that lists services, with commas. A deploy that replaces the tasks of one of them replaces this service's too.
 pub const RESTART_WITH_LABEL: &str = "rcon.restart-with";
 
@@ -221,6 +225,14 @@ impl v1::TaskRestartPolicy {
     }
 }
 
+impl v1::NetworkAttachment {
+    /// Whether it names an IP or MAC address.
+    #[must_use]
+    pub fn has_fixed_address(&self) -> bool {
+        !(self.ipv4.is_empty() && self.ipv6.is_empty() && self.mac.is_empty())
+    }
+}
+
 impl v1::TaskSpec {
     /// Whether it can write to a volume or a bind.
     #[must_use]
@@ -229,12 +241,18 @@ impl v1::TaskSpec {
         mounts.any(|mount| !mount.read_only && !matches!(mount.source, Some(v1::mount::Source::Tmpfs(_))))
     }
 
+    /// How long its `pre_stop` hooks and its stop signal may take together.
+    #[must_use]
+    pub fn stop_limit_ms(&self) -> u64 {
+        let grace_s = self.container.as_ref().and_then(|container| container.stop_timeout_s).unwrap_or(0);
+        u64::from(grace_s) * if self.pre_stop.is_empty() { 1_000 } else { 2_000 }
+    }
+
     /// Whether an automatic order may run it beside another task of its slot: it has no data, host port, host network, fixed address
     /// or device.
     #[must_use]
     pub fn can_overlap(&self, endpoint: Option<&v1::EndpointSpec>) -> bool {
-        let is_fixed =
-            |on: &v1::NetworkAttachment| on.network == "host" || !(on.ipv4.is_empty() && on.ipv6.is_empty() && on.mac.is_empty());
+        let is_fixed = |on: &v1::NetworkAttachment| on.network == "host" || on.has_fixed_address();
         let has_device = |security: &v1::Security| {
             !(security.devices.is_empty() && security.device_requests.is_empty() && security.device_cgroup_rules.is_empty())
         };

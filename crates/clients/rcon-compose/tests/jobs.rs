@@ -2,7 +2,7 @@
 
 use rcon_proto::{
     policy,
-    services::PRE_START_LABEL,
+    services::{CONCURRENCY_LABEL, PRE_START_LABEL},
     v1::{self, RestartCondition, ServiceMode},
 };
 
@@ -32,8 +32,6 @@ jobs:
 fn a_trigger_that_a_schedule_cannot_follow_is_refused() {
     for (keys, schedule, part) in [
         ("", "'0 3 * * *', '0 4 * * *'", "one schedule"),
-        ("", "{cron: '0 3 * * *', timezone: Europe/Paris}", "in UTC"),
-        ("", "{cron: '0 3 * * *', concurrency: forbid}", "write queue"),
         ("", "{cron: '0 3 * * *', missed_fires: skip}", "made up"),
         ("depends_on: [clean]", "'0 3 * * *'", "runs on its schedule"),
     ] {
@@ -41,6 +39,20 @@ fn a_trigger_that_a_schedule_cannot_follow_is_refused() {
         assert_has(&files.error(), &[part]);
     }
     assert_has(&compose("services: {a: {image: a}}\njobs: {a: {image: a}}").error(), &["a job has the same name"]);
+    assert_has(&web("").overridden("jobs: {web: {image: a}}").error(), &["in different files"]);
+}
+
+#[test]
+fn a_schedule_has_its_time_zone_and_forbids_concurrency_by_default() {
+    for (keys, schedule, concurrency) in [
+        ("", "@daily", "forbid"),
+        ("concurrency: forbid", "@daily", "forbid"),
+        ("concurrency: queue, timezone: Europe/Paris", "CRON_TZ=Europe/Paris @daily", "queue"),
+    ] {
+        let job = format!("jobs: {{clean: {{image: a, triggers: {{schedule: [{{cron: '@daily', {keys}}}]}}}}}}");
+        let spec = web("").overridden(&job).spec("clean");
+        assert_eq!((spec.schedule.as_str(), spec.labels[CONCURRENCY_LABEL].as_str()), (schedule, concurrency));
+    }
 }
 
 #[test]
@@ -85,11 +97,12 @@ fn steps_run_in_order_with_the_services_settings_but_not_its_names() {
 #[test]
 fn a_step_that_a_job_cannot_stand_for_is_refused() {
     for (keys, part) in [
-        ("pre_start: [{command: a, per_replica: true}]", "once for its service"),
+        ("pre_start: [{command: a, per_replica: true}], scale: 2", "once for its service"),
         ("pre_start: [{command: a}], deploy: {mode: global}", "not on each node"),
         ("pre_start: [{command: a}], volumes: [/data]", "each task has at /data"),
         ("pre_start: [{pre_start: [{command: a}]}]", "cannot have this key"),
     ] {
         assert_has(&web(keys).error(), &["pre_start[0]", part]);
     }
+    assert_eq!(lines(&web("pre_start: [{command: a, per_replica: true}]").diagnostics().errors), [""; 0]);
 }

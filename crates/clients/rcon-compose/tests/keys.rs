@@ -138,3 +138,10 @@ fn the_pull_policy_says_when_an_image_is_looked_up() {
         assert_eq!([resolution(Always), resolution(Never)], [expected, Never], "{policy}");
     }
 }
+
+#[test]
+fn a_data_container_may_complete_unless_it_has_a_restart_key() {
+    let files = compose("services: {data: {image: a}, db: {image: a, restart: always}, app: {image: a, volumes_from: ['data:ro', db]}}");
+    let conditions = ["data", "db", "app"].map(|key| files.spec(key).task.unwrap().restart.unwrap().condition());
+    assert_eq!(conditions, [v1::RestartCondition::OnFailure, v1::RestartCondition::Any, v1::RestartCondition::Any]);
+}

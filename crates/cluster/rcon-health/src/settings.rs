@@ -77,7 +77,7 @@ impl From<&v1::Mount> for Mount {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Schedule {
-    /// A cron expression in UTC.
+    /// A cron expression, in UTC unless it names a zone.
     expression: String,
     /// When the latest run began; 0 before the first.
     last_run_ms: u64,

@@ -1,9 +1,15 @@
-//! Cron expressions as in crontab(5), in UTC: five fields with lists, ranges, steps and names, or a shorthand such as `@daily`.
+//! Cron expressions as in crontab(5): five fields with lists, ranges, steps and names, or a shorthand such as `@daily`.
+//!
+//! They are in UTC unless `CRON_TZ=ZONE` precedes them. The zones are compiled in, so no manager depends on the files of its host.
 
 use std::str::FromStr;
 
 use croner::{Cron, parser::CronParser};
-use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
+use jiff::{
+    Timestamp, ZonedDateTime,
+    tz::{TimeZone, TimeZoneDatabase},
+};
+use rcon_proto::services::TIME_ZONE_PREFIX;
 
 const FIELDS: [Field; 5] = [
     Field { name: "minute", first: 0, last: 59 },
@@ -16,7 +22,7 @@ const FIELDS: [Field; 5] = [
 
 /// The times at which a job runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Schedule(Cron);
+pub struct Schedule(Cron, TimeZone);
 
 /// What is wrong with a cron expression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +33,9 @@ impl FromStr for Schedule {
     type Err = ScheduleError;
 
     fn from_str(text: &str) -> Result<Self, ScheduleError> {
+        let (name, text) = text.strip_prefix(TIME_ZONE_PREFIX).and_then(|rest| rest.split_once(' ')).unwrap_or(("UTC", text));
+        let unknown = |_| ScheduleError("its time zone is no IANA name, such as Europe/Paris".to_owned());
+        let zone = TimeZoneDatabase::bundled().get(name).map_err(unknown)?;
         let cron = match text.split_ascii_whitespace().take(6).collect::<Vec<_>>()[..] {
             [shorthand] if shorthand.trim().starts_with('@') => shorthand.parse().ok(),
             [minutes, hours, days, months, weekdays] => {
@@ -38,7 +47,7 @@ impl FromStr for Schedule {
             }
             _ => None,
         };
-        let schedule = Self(cron.ok_or_else(|| ScheduleError("it has neither five fields nor a known shorthand".to_owned()))?);
+        let schedule = Self(cron.ok_or_else(|| ScheduleError("it has neither five fields nor a known shorthand".to_owned()))?, zone);
         schedule.next_after(0).map(|_| schedule).ok_or_else(|| ScheduleError("no date matches it".to_owned()))
     }
 }
@@ -47,7 +56,7 @@ impl Schedule {
     /// The first matching minute that begins after a time, both in milliseconds since 1970. `None` beyond the year 5000.
     #[must_use]
     pub fn next_after(&self, time_ms: u64) -> Option<u64> {
-        let time = ZonedDateTime::new(Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?, TimeZone::UTC);
+        let time = ZonedDateTime::new(Timestamp::from_millisecond(time_ms.try_into().ok()?).ok()?, self.1.clone());
         self.0.find_next_occurrence(&time, false).ok()?.timestamp().as_millisecond().try_into().ok()
     }
 }

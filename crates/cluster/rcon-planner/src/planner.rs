@@ -94,9 +94,13 @@ struct Cache {
     versions: BTreeMap<ServiceId, u64>,
     /// The services to visit in the next plan.
     dirty: BTreeSet<ServiceId>,
-    /// The sidecars of each primary, and whether no service has changed since they were looked up.
+    /// The sidecars of each primary.
     sidecars: BTreeMap<ServiceId, BTreeSet<ServiceId>>,
-    knows_sidecars: bool,
+    /// The slots of each primary when one of them last changed. Their positions decide the pairs.
+    primary_slots: BTreeMap<ServiceId, Vec<Slot>>,
+    /// What has changed since the last plan. Slots are noted only while there are sidecars.
+    changed_services: BTreeSet<ServiceId>,
+    changed_slots: BTreeMap<ServiceId, BTreeSet<Slot>>,
     service_timers: Timers<ServiceId>,
     orphan_timers: Timers<NodeId>,
 }
@@ -143,6 +147,13 @@ impl Cache {
     }
 
     fn slot_changed(&mut self, service: ServiceId, slot: Slot) {
+        if !self.sidecars.is_empty() {
+            self.changed_slots.entry(service).or_default().insert(slot);
+        }
+        self.decide_again(service, slot);
+    }
+
+    fn decide_again(&mut self, service: ServiceId, slot: Slot) {
         if let Some(orchestrator) = self.services.get_mut(&service) {
             orchestrator.slot_changed(slot);
             self.dirty.insert(service);
@@ -156,7 +167,7 @@ impl Cache {
             return;
         }
         self.services.remove(&id);
-        self.knows_sidecars = false;
+        self.changed_services.insert(id);
         self.tables.rankings.forget(id);
         self.versions.remove(&id);
         self.service_timers.set(id, None);
@@ -198,20 +209,60 @@ impl Cache {
         self.tables.queue.wake_all();
     }
 
-    /// The slots of a sidecar depend on the tasks of its primaries, and a primary is updated differently while it has sidecars.
-    fn follow_primaries(&mut self, state: &State) {
-        let mut affected: Vec<ServiceId> = self.dirty.iter().filter_map(|id| self.sidecars.get(id)).flatten().copied().collect();
-        if !std::mem::replace(&mut self.knows_sidecars, true) {
-            let earlier = std::mem::replace(&mut self.sidecars, sidecars::by_primary(state));
-            affected.extend(earlier.iter().chain(&self.sidecars).flat_map(|(primary, sidecars)| sidecars.iter().chain([primary])));
+    /// A primary is updated differently while it has sidecars, and those follow its constraints and its number of replicas.
+    fn follow_paired_services(&mut self, state: &State) {
+        let changed = std::mem::take(&mut self.changed_services);
+        if changed.is_empty() {
+            return;
         }
+        let earlier = std::mem::replace(&mut self.sidecars, sidecars::by_primary(state));
+        let groups = earlier.iter().chain(&self.sidecars);
+        let groups = groups.filter(|&(primary, sidecars)| changed.contains(primary) || !sidecars.is_disjoint(&changed));
+        let affected: BTreeSet<ServiceId> = groups.flat_map(|(primary, sidecars)| sidecars.iter().chain([primary])).copied().collect();
         for id in affected {
-            if let Some(orchestrator) = self.services.get_mut(&id) {
-                *orchestrator = Orchestrator::default();
-                self.tables.rankings.forget(id);
-                self.dirty.insert(id);
-                self.tables.queue.wake_all();
+            self.primary_slots.remove(&id);
+            self.reset(id);
+        }
+    }
+
+    /// The slot of a sidecar depends on the tasks in the paired slot of its primary, and the other way round.
+    fn follow_paired_slots(&mut self, state: &State) {
+        let (changed, primaries) = (std::mem::take(&mut self.changed_slots), Primaries::new(state));
+        let has_changed = |id: ServiceId, slot: Slot| changed.get(&id).is_some_and(|slots| slots.contains(&slot));
+        let (mut shifted, mut affected) = (Vec::<ServiceId>::new(), Vec::new());
+        for (&primary, sidecars) in &self.sidecars {
+            let Some(spec) = state.service(primary).and_then(|service| service.spec.as_ref()) else { continue };
+            if changed.contains_key(&primary) {
+                let slots = primaries.with_slots(primary, <[Slot]>::to_vec);
+                if self.primary_slots.get(&primary) != Some(&slots) {
+                    self.primary_slots.insert(primary, slots);
+                    shifted.extend(sidecars.iter().chain([&primary]));
+                }
             }
+            for &sidecar in sidecars.iter().filter(|id| changed.contains_key(&primary) || changed.contains_key(*id)) {
+                for slot in state.slots_of_service(sidecar) {
+                    let Some((_, paired)) = primaries.slot(&spec.name, slot) else { continue };
+                    affected.extend(has_changed(primary, paired).then_some((sidecar, slot)));
+                    affected.extend(has_changed(sidecar, slot).then_some((primary, paired)));
+                }
+            }
+        }
+        if !affected.is_empty() {
+            self.tables.queue.wake_all();
+        }
+        shifted.into_iter().for_each(|id| self.reset(id));
+        // A primary's slot without tasks has nothing to run again, and may be on a node that no longer exists.
+        affected.retain(|(id, slot)| state.tasks_of_slot(*id, *slot).next().is_some());
+        affected.into_iter().for_each(|(id, slot)| self.decide_again(id, slot));
+    }
+
+    /// Has all slots of a service decided again.
+    fn reset(&mut self, id: ServiceId) {
+        if let Some(orchestrator) = self.services.get_mut(&id) {
+            *orchestrator = Orchestrator::default();
+            self.tables.rankings.forget(id);
+            self.dirty.insert(id);
+            self.tables.queue.wake_all();
         }
     }
 
@@ -221,7 +272,8 @@ impl Cache {
     }
 
     fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan<CompactOp> {
-        self.follow_primaries(state);
+        self.follow_paired_services(state);
+        self.follow_paired_slots(state);
         let mut batch = Batch { state, primaries: Primaries::new(state), tables: &mut self.tables, new_id, ops: Vec::new() };
         while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
             state.tasks_of_node(node).filter(|(_, task)| task.is_active()).for_each(|(_, task)| batch.push(orphan(task)));

@@ -76,7 +76,17 @@ impl<'a> Primaries<'a> {
         tasks().find(|(_, task)| may_run(task)).or_else(completed)
     }
 
-    fn with_slots<T>(&self, id: ServiceId, read: impl FnOnce(&[Slot]) -> T) -> T {
+    /// Whether a task of a sidecar waits for a node beside this slot of a primary.
+    pub fn is_awaited(&self, primary: &str, slot: Slot) -> bool {
+        let mut tasks = of_primary(self.state, primary).flat_map(|(id, _)| self.state.tasks_of_service(id));
+        tasks.any(|(_, task)| {
+            let is_waiting = task.state() == TaskState::Pending && !task.is_meant_to_stop();
+            is_waiting && self.slot(primary, Slot::of(task)).is_some_and(|(_, paired)| paired == slot)
+        })
+    }
+
+    /// Reads the slots of a primary that take part in the pairing, in order.
+    pub fn with_slots<T>(&self, id: ServiceId, read: impl FnOnce(&[Slot]) -> T) -> T {
         let occupied = || {
             let tasks = self.state.tasks_of_service(id).filter(|(_, task)| task.desired_state() != TaskState::Remove);
             Vec::from_iter(tasks.map(|(_, task)| Slot::of(task)).collect::<BTreeSet<_>>())
@@ -87,8 +97,7 @@ impl<'a> Primaries<'a> {
 
 /// The services that are sidecars of this one.
 pub fn of_primary<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = (ServiceId, &'a v1::Service)> {
-    let names_it = move |spec: &v1::ServiceSpec| spec.task.as_ref().is_some_and(|task| task.primaries().contains(name));
-    state.services().filter(move |(_, service)| !service.is_retiring && service.spec.as_ref().is_some_and(names_it))
+    state.sidecars_of(name).filter(|(_, service)| !service.is_retiring)
 }
 
 /// The service whose networks and allow lists apply to a specification: itself, unless it uses the network of another.

@@ -88,6 +88,16 @@ fn scheduled_runs_do_not_overlap_and_one_run_makes_up_for_all_missed() {
     assert_eq!(cluster.run(50), ["46 up 1 v1"]);
 }
 
+#[test]
+fn a_job_that_forbids_concurrency_skips_the_times_during_a_run() {
+    let mut cluster = Cluster::new(1);
+    let label = (rcon_proto::services::CONCURRENCY_LABEL.to_owned(), "forbid".to_owned());
+    cluster.create(every_minute(job(1).image("v1")).with(|spec| spec.labels.extend([label])));
+    assert_eq!(cluster.run(250), ["61 up 1 v1"]);
+    cluster.exit(1, 0);
+    assert_eq!(cluster.run(55), ["51 up 1 v1"]);
+}
+
 /// Ten seconds into the first run.
 fn in_first_run(nodes: u16, spec: Spec) -> Cluster {
     let mut cluster = Cluster::new(nodes);

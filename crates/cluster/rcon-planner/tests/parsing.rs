@@ -78,3 +78,12 @@ fn a_bad_specification_is_refused_with_its_flag_a_reason_and_a_hint() {
         assert!(failure.message.contains(expected) && failure.hint.is_some(), "{failure:?}");
     }
 }
+
+#[test]
+fn a_schedule_follows_the_daylight_saving_time_of_its_zone() {
+    let schedule: Schedule = "CRON_TZ=Europe/Paris 0 4 * * *".parse().unwrap();
+    let winter = milliseconds(datetime!(2024-03-30 3:00 UTC));
+    assert_eq!(schedule.next_after(winter - 1_000), Some(winter));
+    assert_eq!(schedule.next_after(winter), Some(milliseconds(datetime!(2024-03-31 2:00 UTC))));
+    assert!("CRON_TZ=Europe/Nowhere @daily".parse::<Schedule>().unwrap_err().to_string().contains("time zone"));
+}

@@ -161,3 +161,15 @@ fn a_move_of_the_only_volume_of_a_name_is_done_when_that_is_on_the_destination()
     cluster.put_volume(3, "data", VolumeContent::Data);
     assert_eq!(plan(&cluster, "h2", 1).unwrap().phase(), Unrecorded);
 }
+
+#[test]
+fn a_later_service_takes_the_copy_that_a_move_without_slots_has_made() {
+    let mut cluster = Cluster::new(3);
+    [1, 2].into_iter().for_each(|node| cluster.put_volume(node, "data", VolumeContent::Data));
+    let [from_node_id, to_node_id] = [1, 2].map(|node| rcon_proto::convert::id_bytes(node_id(node)));
+    let volumes = vec![v1::MovedVolume { name: "data".into(), generation: Some(1), ..Default::default() }];
+    cluster.end_move(&v1::VolumeMove { from_node_id, to_node_id, volumes, ..Default::default() }, true).unwrap();
+    cluster.create(web(1).volume("local"));
+    cluster.run(10);
+    assert_eq!(cluster.copies(), ["data h1 obsolete", "data h2 web.1"]);
+}

@@ -201,7 +201,6 @@ fn a_change_is_refused_if_a_sidecar_could_not_use_its_primary() {
     let shares_ipc = web(1).container(|container| container.security.get_or_insert_default().ipc = "service:vpn".into());
     for (specs, changed, expected) in [
         (vec![client(1)], "web", Some("does not exist")),
-        (vec![client(1)], "vpn", Some("would be removed")),
         (vec![client(1)], "unrelated", None),
         (vec![client(1), on_network_of("web", vpn(1))], "vpn", Some("cycle")),
         (vec![client(1), global().named("vpn")], "web", Some("global")),
@@ -211,8 +210,9 @@ fn a_change_is_refused_if_a_sidecar_could_not_use_its_primary() {
         (vec![client(1), vpn(1), allowing(&["vpn", "web"])], "db", None),
     ] {
         let mut cluster = Cluster::new(0);
+        let before = cluster.log.state.clone();
         specs.into_iter().for_each(|spec| cluster.create(spec));
-        let refusal = sidecars::check(&cluster.log.state, &[changed]).err().map(|(_, failure)| failure.message);
+        let refusal = sidecars::check(&before, &cluster.log.state, &[changed]).err().map(|(_, failure)| failure.message);
         assert_eq!(refusal.is_some(), expected.is_some(), "{refusal:?}");
         assert!(refusal.as_deref().unwrap_or_default().contains(expected.unwrap_or_default()), "{refusal:?}");
     }
@@ -229,5 +229,51 @@ fn a_sidecar_has_the_protection_of_its_primary() {
         let before = cluster.log.state.clone();
         cluster.log.change(ServiceChange::Update, new.0);
         assert_eq!(protection::check(&before, &cluster.log.state, &["web"], &[]).is_err(), is_refused);
+    }
+}
+
+#[test]
+fn a_sidecar_waits_while_its_primary_is_removed() {
+    let mut cluster = deployed(2, [vpn(1), client(1)]);
+    let before = cluster.log.state.clone();
+    cluster.remove_service("vpn");
+    assert!(sidecars::check(&before, &cluster.log.state, &["vpn", "web"]).is_ok());
+    cluster.run(20);
+    assert_eq!(cluster.placement(), "");
+    assert!(cluster.pending_reasons()[0].contains("a task of service vpn"), "{:?}", cluster.pending_reasons());
+    cluster.create(vpn(1));
+    cluster.run(20);
+    assert_eq!(paired_slots(&cluster), [1]);
+}
+
+#[test]
+fn a_completed_primary_runs_again_when_a_drain_takes_its_sidecar_away() {
+    for files in [web(1).image("batch").restart(|policy| policy.set_condition(RestartCondition::None)), job(1)] {
+        let app = web(1).container(|container| container.volumes_from.push("service:files".into()));
+        let mut cluster = deployed(1, [files.named("files"), app]);
+        cluster.add_node(2);
+        cluster.set_availability(1, Availability::Drain);
+        cluster.run(30);
+        assert_eq!((cluster.placement().as_str(), tasks_of(&cluster, "files").len()), ("1:h2", 2));
+    }
+}
+
+#[test]
+fn an_automatic_rollback_keeps_protection_into_and_out_of_the_network_of_a_primary() {
+    let policy = v1::NetworkPolicy { allow_to: Some(v1::AllowList::default()), ..Default::default() };
+    let guarded = |spec: Spec| spec.with(|spec| spec.policy = Some(policy.clone()));
+    let mut cluster = Cluster::new(0);
+    [guarded(vpn(1)), vpn(1).named("open")].into_iter().for_each(|spec| cluster.create(spec));
+    let (own, beside_open) = (web(1).on_small_network(), on_network_of("open", web(1)));
+    for (current, mut restored, expected) in [
+        (client(1), own.clone(), guarded(own.clone())),
+        (client(1), beside_open.clone(), client(1)),
+        (guarded(own.clone()), beside_open.clone(), guarded(own.clone())),
+        (guarded(own.clone()), client(1), client(1)),
+        (beside_open, own.clone(), own),
+    ] {
+        protection::keep(&mut restored.0, &current.0);
+        protection::keep_networks(&cluster.log.state, &mut restored.0, &current.0);
+        assert_eq!(restored.0, expected.0);
     }
 }

@@ -106,6 +106,8 @@ pub(crate) struct Workloads {
 pub(crate) struct WorkloadIndex {
     pub(crate) names: OrdMap<String, ServiceId>,
     pub(crate) stack_services: OrdSet<(String, ServiceId)>,
+    /// By the name of a primary in the current specification.
+    pub(crate) sidecars: OrdSet<(String, ServiceId)>,
     pub(crate) network_services: OrdSet<(NetworkId, ServiceId)>,
     /// By the current and the previous specification.
     pub(crate) secret_services: OrdSet<(SecretId, ServiceId)>,
@@ -231,6 +233,9 @@ impl WorkloadIndex {
         }
         for (path, read_only) in service.spec.iter().flat_map(v1::ServiceSpec::bound_paths) {
             set(&mut self.bound_paths, (path, read_only, id), present);
+        }
+        for primary in service.spec.iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::primaries) {
+            set(&mut self.sidecars, (primary.to_owned(), id), present);
         }
         for secret in references(service).filter_map(v1::SecretReference::id) {
             set(&mut self.secret_services, (secret, id), present);

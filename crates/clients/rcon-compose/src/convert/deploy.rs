@@ -45,6 +45,13 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
     task.placement = Some(placement(deploy.get("placement"), service.get("platform"), mode));
 }
 
+/// Sets the restart condition of a service that has neither `restart` nor a `restart_policy`.
+pub fn default_restart(service: Field<'_>, condition: RestartCondition, spec: &mut v1::ServiceSpec) {
+    if service.peek("restart").is_none() && service.get("deploy").peek("restart_policy").is_none() {
+        spec.task.get_or_insert_default().restart.get_or_insert_default().set_condition(condition);
+    }
+}
+
 /// Whether the files name a `failure_action` that rules out a rollback. The specification cannot tell that from its default.
 pub fn is_kept_on_failure(service: Field<'_>, spec: &v1::ServiceSpec) -> bool {
     let action = service.peek("deploy").and_then(|deploy| deploy.get("update_config")?.get("failure_action")?.text());

@@ -2,17 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::v1::{self, RestartCondition};
+use rcon_proto::{
+    services::{CONCURRENCY_LABEL, TIME_ZONE_PREFIX},
+    v1::{self, RestartCondition},
+};
 
-use super::field::Field;
+use super::{deploy, field::Field};
 use crate::{load::references, node::Node};
-
-/// The options of a schedule, each with the values that describe rcon's schedules, and what those do.
-const OPTIONS: [(&str, &[&str], &str); 3] = [
-    ("timezone", &["UTC", "Etc/UTC"], "schedules are in UTC"),
-    ("concurrency", &["queue"], "a run that is due waits for the previous one"),
-    ("missed_fires", &["one"], "one missed run is made up"),
-];
 
 pub fn is_job(service: Field<'_>) -> bool {
     service.get("triggers").is_present()
@@ -46,17 +42,18 @@ pub fn apply(service: Field<'_>, is_started: bool, spec: &mut v1::ServiceSpec) {
             schedule.error("a job has one schedule", "combine the cron expressions, or add a job that `extends` this one");
         }
         schedule.require("cron").unwrap_or_default().clone_into(&mut spec.schedule);
-        for (key, values, reason) in OPTIONS {
-            if schedule.get(key).text().is_some_and(|text| !values.contains(&text)) {
-                schedule.get(key).error(reason, format!("write {}, or remove the key", values[0]));
-            }
+        if let Some(zone) = schedule.get("timezone").text().filter(|zone| !["", "UTC", "Etc/UTC"].contains(zone)) {
+            spec.schedule = format!("{TIME_ZONE_PREFIX}{zone} {}", spec.schedule);
+        }
+        let concurrency = schedule.get("concurrency").choice(&["forbid", "queue"], |word| word).unwrap_or("forbid");
+        spec.labels.insert(CONCURRENCY_LABEL.to_owned(), concurrency.to_owned());
+        if schedule.get("missed_fires").text().is_some_and(|text| text != "one") {
+            schedule.get("missed_fires").error("one missed run is made up", "write one, or remove the key");
         }
     }
     if !is_started {
         spec.replicas = Some(0);
     }
     // Compose does not retry a job.
-    if service.peek("restart").is_none() && service.get("deploy").peek("restart_policy").is_none() {
-        spec.task.get_or_insert_default().restart.get_or_insert_default().set_condition(RestartCondition::None);
-    }
+    deploy::default_restart(service, RestartCondition::None, spec);
 }

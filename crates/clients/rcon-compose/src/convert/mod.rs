@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use field::{Field, Record};
 use rcon_proto::{
     services::RESTART_WITH_LABEL,
-    v1::{self, DependencyCondition, ServiceField},
+    v1::{self, DependencyCondition, RestartCondition, ServiceField},
 };
 use rcon_types::ContainerName;
 
@@ -86,7 +86,8 @@ impl Project {
         let awaited = entries.filter(|(_, entry)| entry.text_of("condition") == "service_completed_successfully").map(|(name, _)| name);
         let (used, build_secrets, budget) = Default::default();
         let started = services.node().map(jobs::started).unwrap_or_default();
-        let mut converter = Converter { host, name, root, awaited: awaited.collect(), started, used, building, build_secrets, budget };
+        let (awaited, donors) = (awaited.collect(), services.node().map(sidecars::donors).unwrap_or_default());
+        let mut converter = Converter { host, name, root, awaited, donors, started, used, building, build_secrets, budget };
         let services = services.entries().map(|(key, service)| converter.service(key, service, levels.get(key).copied().unwrap_or(0)));
         let mut services: Services = services.map(|service| (service.spec.name.clone(), service)).collect();
         converter.add_link_aliases(&mut services);
@@ -116,6 +117,8 @@ struct Converter<'a> {
     root: Field<'a>,
     /// The services whose completion another one waits for.
     awaited: BTreeSet<&'a str>,
+    /// The services that a `volumes_from` names.
+    donors: BTreeSet<&'a str>,
     /// The services and jobs that a deploy starts or schedules.
     started: BTreeSet<&'a str>,
     /// The top-level section and the key of each object that a service uses.
@@ -153,6 +156,10 @@ impl<'a> Converter<'a> {
         spec.required_volumes = mounts::external_volumes(&spec);
         self.dependencies(service, &mut spec);
         deploy::apply(service, self.awaited.contains(key) || jobs::is_job(service), &mut spec);
+        // A data container exits at once, and each of its restarts would replace its sidecars.
+        if self.donors.contains(key) {
+            deploy::default_restart(service, RestartCondition::OnFailure, &mut spec);
+        }
         jobs::apply(service, self.started.contains(key), &mut spec);
         self.password_files(service, &mut spec);
         self.policy(service, &mut spec);

@@ -9,7 +9,7 @@ use rcon_types::policy::{Source, SourceRule};
 
 use super::{Services, links, sidecars};
 use crate::{
-    Diagnostics,
+    Diagnostics, Position,
     limits::Budget,
     merge::merge,
     node::{Map, Node, Value},
@@ -22,6 +22,8 @@ const OWN_KEYS: &str = "build command container_name hostname mac_address ports 
 pub struct Step {
     job: String,
     service: String,
+    /// Of its `per_replica: true`.
+    per_replica: Option<Position>,
 }
 
 /// Replaces the steps of all services by jobs.
@@ -33,13 +35,11 @@ pub fn add_jobs(services: &mut Node, stack: &str, diagnostics: &mut Diagnostics)
             if diagnostics.check(budget.spend(service.size(), &step.position)).is_none() {
                 return Vec::new();
             }
-            if let Some(each) = step.remove("per_replica").filter(|each| each.text() == Some("true")) {
-                diagnostics.errors.insert(each.position.problem("a step runs once for its service", "move the command to `entrypoint`"));
-            }
+            let per_replica = step.remove("per_replica").filter(|each| each.text() == Some("true")).map(|each| each.position);
             let (name, owner) = (format!("{key}-pre_start-{}", index + 1), format!("{stack}_{key}"));
             let entry = step.derive(Value::Map(step.derive_map(&[("condition", "service_completed_successfully")])));
             jobs.push((name.clone(), job(service, step, &owner)));
-            steps.push(Step { job: format!("{stack}_{name}"), service: owner });
+            steps.push(Step { job: format!("{stack}_{name}"), service: owner, per_replica });
             links::depend(service, name, entry);
         }
     }
@@ -60,6 +60,10 @@ pub fn complete(services: &mut Services, steps: &[Step], diagnostics: &mut Diagn
         let private = service.container().mounts.iter().find(|mount| is_private(mount)).map(|mount| mount.target.clone());
         let (spec, policy) = (&service.spec, service.spec.policy.clone());
         let starts_apart = spec.mode().is_global() || !spec.schedule.is_empty() || (spec.mode().is_job() && spec.replicas == Some(0));
+        if let Some(position) = step.per_replica.as_ref().filter(|_| spec.replicas() > 1) {
+            let message = "a step runs once for its service, which has several replicas";
+            diagnostics.errors.insert(position.problem(message, "move the command to `entrypoint`"));
+        }
         let Some(job) = services.get_mut(&step.job) else { continue };
         if starts_apart {
             let message = "a step runs once at a deploy, not on each node or before each run of a job";

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, rc::Rc};
 
-use super::{Loader, Source};
+use super::{Loader, Source, jobs};
 use crate::{
     Problem,
     limits::MAX_CHAIN,
@@ -28,6 +28,7 @@ impl Loader<'_> {
                 }
             }
         }
+        jobs::refuse_clashes(&combined, document, self.diagnostics);
         std::mem::swap(document, &mut combined);
         merge(document, combined, &[]);
         Ok(())

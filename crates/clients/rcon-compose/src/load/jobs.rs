@@ -17,6 +17,18 @@ pub fn move_to_services(document: &mut Node, diagnostics: &mut Diagnostics) {
     }
 }
 
+/// Refuses to merge a job of one document with a service of another.
+pub fn refuse_clashes(earlier: &Node, later: &Node, diagnostics: &mut Diagnostics) {
+    for (key, entry) in later.get("services").into_iter().flat_map(Node::entries).filter(|(_, entry)| entry.is_map()) {
+        let other = earlier.get("services").and_then(|services| services.get(key)).filter(|other| other.is_map());
+        if other.is_some_and(|other| other.get("triggers").is_some() != entry.get("triggers").is_some()) {
+            diagnostics
+                .errors
+                .insert(entry.position.problem("a job and a service have this name in different files", "rename one of them"));
+        }
+    }
+}
+
 /// Moves them back, for printing.
 pub fn separate(root: &mut Node) {
     let Some(services) = root.get_mut("services").and_then(Node::map_mut) else { return };

@@ -159,6 +159,7 @@ impl Loader<'_> {
             self.including.push(source.path.clone());
             for mut document in self.documents(text, &Position::of_file(&source.name, scope))? {
                 self.apply_includes(&mut document)?;
+                jobs::refuse_clashes(&root, &document, self.diagnostics);
                 self.apply_extends(&mut document)?;
                 self.budget.spend(merge(&mut root, document, &[]), &source.named_at)?;
             }

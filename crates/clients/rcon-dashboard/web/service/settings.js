@@ -50,7 +50,7 @@ export function settings(service, cluster) {
     ["Stack", stack && h("a", { href: stackLink(stack) }, stack)],
     ["Image", image(service.image)],
     ["Command", commandLine(settings.command)],
-    ["Schedule", schedule && `${schedule.expression} (UTC)`],
+    ["Schedule", schedule ? schedule.expression.replace(/^(?!CRON_TZ=).+/, "$& (UTC)") : null],
     ["Last run", schedule && (schedule.lastRunMs ? ago(schedule.lastRunMs) : "never")],
     ["Next run", nextRun(service, cluster)],
     ["Ports", ports(service, cluster)],

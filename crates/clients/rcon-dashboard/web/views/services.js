@@ -21,7 +21,7 @@ function row(service, props) {
     "tr",
     { key: service.id },
     cell("strong", h("a", { href: serviceLink(service) }, service.name)),
-    cell("", status(state), next && h("small", { class: "wide", title: `${service.schedule?.expression} (UTC)` }, `next run ${next}`)),
+    cell("", status(state), next && h("small", { class: "wide", title: service.schedule?.expression ?? "" }, `next run ${next}`)),
     cell(
       "",
       h(

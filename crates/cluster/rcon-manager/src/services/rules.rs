@@ -15,7 +15,7 @@ use super::{cluster_ports, policy_warnings, routes};
 /// Refuses a change that ends a protection which is not named, or takes a serving route down. `changed` has the names of the created,
 /// updated and removed services, and the error names one of them.
 pub(crate) fn check(before: &State, after: &State, changed: &[&str], unprotect: &[String]) -> Result<(), (String, Failure)> {
-    rcon_planner::sidecars::check(after, changed)?;
+    rcon_planner::sidecars::check(before, after, changed)?;
     rcon_planner::protection::check(before, after, changed, unprotect)?;
     let mut targets: BTreeMap<(&str, &str), (ServiceId, u32)> = BTreeMap::new();
     for (id, old) in changed.iter().filter_map(|name| find(before, name)) {

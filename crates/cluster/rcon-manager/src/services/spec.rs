@@ -207,7 +207,7 @@ fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>, has_one_ta
     let is_alone = networks.len() == 1;
     for attachment in networks.iter_mut() {
         let name = attachment.network.escape_debug().to_string();
-        let has_address = !(attachment.ipv4.is_empty() && attachment.ipv6.is_empty() && attachment.mac.is_empty());
+        let has_address = attachment.has_fixed_address();
         check(!has_address || has_one_task, FLAG, "only a service with at most one replica can have a fixed address")?;
         let lengths = [(&attachment.ipv4, 4), (&attachment.ipv6, 16), (&attachment.mac, 6)];
         check(lengths.iter().all(|(address, bytes)| address.is_empty() || address.len() == *bytes), FLAG, "an address is malformed")?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_compat::service::progress::{is_well, problem, problems, slots};
-use rcon_proto::v1;
+use rcon_proto::{services::TIME_ZONE_PREFIX, v1};
 use rcon_rules::{service::words, text::printable};
 
 /// The most tasks that get a line each, as in Docker.
@@ -17,7 +17,8 @@ pub(super) fn of_service(view: &v1::ServiceView, tasks: &[v1::TaskView], verify:
     let mut frame = v1::ServiceProgress { name: spec.name.clone(), ..Default::default() };
     let mut add = |label: &str, state: String| frame.lines.push(v1::ProgressLine { label: printable(label), state: printable(&state) });
     if !spec.schedule.is_empty() {
-        add("schedule", format!("{} (UTC)", spec.schedule));
+        let zone = if spec.schedule.starts_with(TIME_ZONE_PREFIX) { "" } else { " (UTC)" };
+        add("schedule", format!("{}{zone}", spec.schedule));
         return frame;
     }
     if spec.mode().is_job() {

@@ -144,10 +144,7 @@ pub(super) fn overdue(view: &v1::ServiceView, tasks: &[v1::TaskView], clock: &mu
         return clock.reached(since_ms.saturating_add(run_ms)).then(|| failure(message, hint));
     }
     // What is left are tasks that do not stop, or whose nodes are lost.
-    let stop_ms = spec.task.as_ref().map_or(0, |task| {
-        let timeouts = if task.pre_stop.is_empty() { 1 } else { 2 };
-        task.stop_drain_ms + timeouts * 1_000 * task.container.as_ref().and_then(|container| container.stop_timeout_s).map_or(0, u64::from)
-    });
+    let stop_ms = spec.task.as_ref().map_or(0, |task| task.stop_drain_ms + task.stop_limit_ms());
     (late.is_none() && clock.lasts(Condition::Unconverged, start_ms.max(DEFAULT_UPDATE_DEADLINE_MS) + stop_ms))
         .then(|| unconverged(view, name, first_problem(tasks)))
 }

@@ -3,7 +3,7 @@
 use std::{cell::OnceCell, collections::BTreeSet};
 
 use rcon_proto::{
-    services::DEFAULT_RESCHEDULE_AFTER_MS,
+    services::{CONCURRENCY_LABEL, DEFAULT_RESCHEDULE_AFTER_MS},
     v1::{self, Availability, NodeState, UpdateState},
 };
 use rcon_state::{Slot, State};
@@ -110,8 +110,8 @@ impl<'a> Context<'a> {
 
     /// The order of replacements; `None` if it depends on the tasks. A slot has one set of sidecars, and one task has a fixed address.
     pub fn order(&self) -> Option<v1::UpdateOrder> {
-        let is_fixed = |on: &v1::NetworkAttachment| !(on.ipv4.is_empty() && on.ipv6.is_empty() && on.mac.is_empty());
-        if self.spec.networks().iter().any(is_fixed) || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
+        let is_fixed = self.spec.networks().iter().any(v1::NetworkAttachment::has_fixed_address);
+        if is_fixed || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
     }
 
     /// Whether a task has exited with 0, and that is all that its service asks for. One with a route is meant to serve.
@@ -168,6 +168,14 @@ impl<'a> Context<'a> {
     /// False between the runs of a scheduled job. The run of another job never ends: a node that joins later takes part in it.
     pub fn job_is_running(&self) -> bool {
         self.job().iteration > 0 && self.job().finished_ms == 0
+    }
+
+    /// The status of a scheduled job whose run ends now. A time that has passed during the run is made up, unless the job skips those.
+    pub fn finished_run(&self) -> v1::JobStatus {
+        let (job, now_ms) = (self.job(), self.clock.now_ms);
+        let skips = self.spec.labels.get(CONCURRENCY_LABEL).is_some_and(|value| value == "forbid");
+        let schedule_from_ms = if skips { now_ms.max(job.schedule_from_ms) } else { job.schedule_from_ms };
+        v1::JobStatus { finished_ms: now_ms, continued_replicas: None, schedule_from_ms, ..job }
     }
 
     /// Whether a task belongs to a scheduled run in progress, which no update ends or repeats.

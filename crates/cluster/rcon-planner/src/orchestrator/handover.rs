@@ -70,15 +70,13 @@ impl<'a> SlotPlanner<'a> {
         let stop_ms = |old: &v1::Task| {
             let template = context.state.template_of(old)?;
             let spec = template.task.as_ref()?;
-            let grace_s = spec.container.as_ref().and_then(|container| container.stop_timeout_s).unwrap_or(0);
             let listens = old.listening().is_some_and(|listening| !listening.ports.is_empty());
             let drain_ms = match spec.stop_drain_ms {
                 0 if spec.drains_requests && listens && !template.awaited_ports().is_empty() => DEFAULT_REQUEST_DRAIN_MS,
                 0 if spec.drains_requests && !template.network_ids.is_empty() => INTERNAL_REQUEST_DRAIN_MS,
                 specified => specified,
             };
-            let timeouts = if spec.pre_stop.is_empty() { 1 } else { 2 };
-            Some(drain_ms.saturating_add(timeouts * u64::from(grace_s) * 1_000))
+            Some(drain_ms.saturating_add(spec.stop_limit_ms()))
         };
         awaited.filter_map(|(_, old)| stop_ms(old)).max().unwrap_or(0)
     }

@@ -37,6 +37,10 @@ impl SlotPlanner<'_> {
                 self.start_when_clear(live);
                 self.decision.summary.busy = true;
             }
+            (None, Some(task)) if may_create && self.strands_sidecar(task) => {
+                self.create(v1::TaskOrigin { cause: TaskCause::Eviction.into(), ..restart::inherit(context, task) });
+                self.decision.summary.busy = true;
+            }
             (None, Some(task)) if task.state() == TaskState::Complete => self.decision.summary.completed = true,
             (None, Some(task)) => self.retry(task, may_create),
             (None, None) if !may_create => {}

@@ -75,7 +75,7 @@ fn advance_schedule(context: &Context<'_>, schedule: &Schedule, census: &Census)
     let is_settled = census.counts.unsettled == 0;
     if context.job_is_running() {
         let has_ended = is_settled && !waits_for_volume(context, census);
-        return (has_ended.then_some(v1::JobStatus { finished_ms: now_ms, continued_replicas: None, ..job }), None);
+        return (has_ended.then(|| context.finished_run()), None);
     }
     match schedule.next_after(job.schedule_from_ms) {
         // The tasks of a run that was ended by force may still be stopping.

@@ -70,7 +70,8 @@ impl<'a> SlotPlanner<'a> {
         let is_outdated = context.supersedes(last);
         // A sidecar may end with its primary before the leader stops it. That is no crash.
         let has_lost_primary = last.state() != TaskState::Complete && context.primaries.have_left(last);
-        if task::end(last).is_some_and(|end| end.by_itself) && !has_lost_primary && (!is_outdated || context.is_paused()) {
+        let is_needed_again = has_lost_primary || self.strands_sidecar(last);
+        if task::end(last).is_some_and(|end| end.by_itself) && !is_needed_again && (!is_outdated || context.is_paused()) {
             match restart::after(context, last) {
                 Some(restart) if self.reached(restart.create_at_ms) => self.create_replica(TaskCause::Restart, restart.origin, false),
                 Some(_) => {}

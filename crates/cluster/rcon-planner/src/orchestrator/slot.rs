@@ -158,6 +158,20 @@ impl<'a> SlotPlanner<'a> {
         }
     }
 
+    /// Whether a completed task has to run again elsewhere, because a sidecar waits for its mounts and cannot have them on its node.
+    pub fn strands_sidecar(&self, task: &v1::Task) -> bool {
+        let context = self.context;
+        let is_left_behind = || match self.pin() {
+            Some(pin) => task.node() != Some(pin),
+            None => context.is_draining(task) || context.node_of(task).is_none(),
+        };
+        task.state() == TaskState::Complete
+            && task.slot > 0
+            && context.is_paired()
+            && is_left_behind()
+            && context.primaries.is_awaited(&context.spec.name, self.slot)
+    }
+
     /// Whether the slot may get a new task. That of a global service may only while its node is eligible and takes tasks.
     pub fn is_open(&self) -> bool {
         match self.slot {

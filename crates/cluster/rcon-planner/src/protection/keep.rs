@@ -11,6 +11,7 @@ use super::{
     network_primary,
     service::{denying, is_enforced, left_networks, lifted_lists},
 };
+use crate::sidecars::network_owner;
 
 /// The most routes that a note names. It is stored with a status or a verdict.
 const NAMED_IN_NOTE: usize = 5;
@@ -18,9 +19,12 @@ const NAMED_IN_NOTE: usize = 5;
 /// Gives a specification that an automatic rollback restores the allow lists and protected routes of the `current` one, where it lacks
 /// them. Returns a note for each kind that it has kept. See also [`keep_networks`].
 pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<String> {
-    // Lists and routes would need a network of its own.
+    // Lists and routes need a network of its own. Without protected routes, `keep_networks` decides about that.
     if network_primary(restored).is_some() {
-        return Vec::new();
+        if !current.routes.iter().any(v1::Route::is_protected) {
+            return Vec::new();
+        }
+        copy_networks(restored, current);
     }
     let kept = [keep_lists(restored, current), keep_routes(restored, current)];
     let notes: Vec<String> = kept.into_iter().flatten().map(|what| format!("service `{}` keeps {what}", current.name)).collect();
@@ -32,9 +36,8 @@ pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<St
 
 /// The same for internal and encrypted networks, and those with `policy=deny`. Returns a note if it has kept them.
 pub fn keep_networks(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
-    // The networks of a sidecar are not its own to keep or to give up.
     if network_primary(restored).or(network_primary(current)).is_some() {
-        return None;
+        return keep_of_primary(state, restored, current);
     }
     left_networks(&current.name, (state, current), (state, &*restored))?;
     if denying(state, current).next().is_some() {
@@ -61,6 +64,26 @@ pub fn heirs(state: &State, removed: &v1::ServiceSpec) -> Vec<v1::ServiceSpec> {
         put(&mut heir.routes, route);
     }
     heirs.into_values().filter(|heir| heir.routes.len() <= MAX_SERVICE_ROUTES).collect()
+}
+
+/// For a service that enters or leaves the network of a primary, whose lists and networks count as its own.
+fn keep_of_primary(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
+    let (name, old, new) = (&current.name, network_owner(state, current), network_owner(state, restored));
+    lifted_lists(name, old, new).or_else(|| left_networks(name, (state, old), (state, new)))?;
+    if network_primary(restored).is_some() {
+        copy_networks(restored, current);
+        restored.policy.clone_from(&current.policy);
+    } else {
+        // Aliases and fixed addresses are the primary's.
+        let mut model = old.clone();
+        for attachment in &mut model.task.as_mut()?.container.as_mut()?.networks {
+            *attachment = v1::NetworkAttachment { network: attachment.network.clone(), ..Default::default() };
+        }
+        keep_lists(restored, &model);
+        keep_networks(state, restored, &model);
+    }
+    restored.docker_spec.clear();
+    Some(format!("service `{name}` keeps the protection of its networks"))
 }
 
 fn keep_lists(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {

@@ -24,32 +24,28 @@ pub(super) struct Ties<'a> {
     state: &'a State,
     primaries: Primaries<'a>,
     sharing: OnceCell<Sharing<'a>>,
-    sidecars: Vec<(&'a v1::ServiceSpec, &'a v1::Template)>,
     /// The slots that this plan has assigned, by the ids of their services. Only the next plan's state shows that.
     placed: RefCell<BTreeSet<(Bytes, u64)>>,
 }
 
 impl<'a> Ties<'a> {
     pub fn new(state: &'a State) -> Self {
-        let is_sidecar = |spec: &&v1::ServiceSpec| !spec.mode().is_global() && spec.task.iter().any(|task| !task.primaries().is_empty());
-        let specs = state.services().filter_map(|(_, service)| service.spec.as_ref()).filter(is_sidecar);
-        let sidecars = specs.filter_map(|spec| Some((spec, current_template(state, &spec.name)?))).collect();
-        Self { state, primaries: Primaries::new(state), sharing: OnceCell::new(), sidecars, placed: RefCell::default() }
+        Self { state, primaries: Primaries::new(state), sharing: OnceCell::new(), placed: RefCell::default() }
     }
 
     pub fn is_primary(&self, template: &v1::Template) -> bool {
-        self.sidecars.iter().any(|(_, sidecar)| names(sidecar, template))
+        self.sidecars_of(template).next().is_some()
     }
 
     pub fn note_assignment(&self, task: &v1::Task) {
-        if !self.sidecars.is_empty() {
+        if self.state.has_sidecars() {
             self.placed.borrow_mut().insert((task.service_id.clone(), task.slot));
         }
     }
 
     /// A slot and all that has to be on its node, nearest first. `None` if no sidecar is among them.
     pub fn group(&self, first: Member<'a>) -> Option<Vec<Member<'a>>> {
-        self.sidecars.first()?;
+        self.state.has_sidecars().then_some(())?;
         let (mut members, mut visited) = (vec![first], 0);
         while let Some(member) = members.get(visited).copied() {
             let (sharers, _) = self.sharing.get_or_init(|| Sharing::new(self.state)).group(member);
@@ -108,6 +104,12 @@ impl<'a> Ties<'a> {
         })
     }
 
+    fn sidecars_of(&self, primary: &v1::Template) -> impl Iterator<Item = (&'a v1::ServiceSpec, &'a v1::Template)> + use<'a> {
+        let state = self.state;
+        let specs = state.sidecars_of(&primary.service_name).filter_map(|(_, service)| service.spec.as_ref());
+        specs.filter(|spec| !spec.mode().is_global()).filter_map(move |spec| Some((spec, current_template(state, &spec.name)?)))
+    }
+
     /// The slots of a slot's primaries and sidecars.
     fn paired(&self, (template, slot): Member<'a>) -> Vec<Member<'a>> {
         let primary = |name: &str| match self.primaries.slot(name, Slot::Number(slot))? {
@@ -115,7 +117,7 @@ impl<'a> Ties<'a> {
             (_, Slot::Node(_)) => None,
         };
         let mut members: Vec<Member<'a>> = sidecars::of(template).filter_map(primary).collect();
-        for &(spec, sidecar) in self.sidecars.iter().filter(|(_, sidecar)| names(sidecar, template)) {
+        for (spec, sidecar) in self.sidecars_of(template) {
             members.extend(self.primaries.paired_slots(&template.service_name, slot, spec).take(MAX_MEMBERS).map(|slot| (sidecar, slot)));
         }
         members
@@ -128,8 +130,4 @@ impl<'a> Ties<'a> {
         let last = self.state.tasks_of_slot(id, Slot::Number(slot)).rfind(|(_, task)| task.assigned_ms != 0);
         last.filter(|(_, task)| task.state() == v1::TaskState::Complete || (task.is_active() && !task.is_meant_to_stop()))
     }
-}
-
-fn names(sidecar: &v1::Template, primary: &v1::Template) -> bool {
-    sidecars::of(sidecar).any(|name| name == primary.service_name)
 }

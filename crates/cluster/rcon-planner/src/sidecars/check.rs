@@ -1,4 +1,4 @@
-//! Refuses a change that leaves a sidecar without a primary that it can use.
+//! Refuses a change that gives a sidecar a primary that it cannot use. A primary may be removed, after which its sidecars wait.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ pub(super) const MAX_DEPTH: usize = 8;
 ///
 /// # Errors
 /// The first fault that involves one of them, with its name.
-pub fn check(state: &State, changed: &[&str]) -> Result<(), (String, Failure)> {
+pub fn check(before: &State, state: &State, changed: &[&str]) -> Result<(), (String, Failure)> {
     let blame = |names: &[&str], (message, hint): (String, String)| match names.iter().find(|name| changed.contains(name)) {
         Some(name) => Err(((*name).to_owned(), Failure::new(FailureKind::FailedPrecondition, message).hint(hint))),
         None => Ok(()),
@@ -23,7 +23,8 @@ pub fn check(state: &State, changed: &[&str]) -> Result<(), (String, Failure)> {
     let specs = || state.services().filter(|(_, service)| !service.is_retiring).filter_map(|(_, service)| service.spec.as_ref());
     for spec in specs() {
         for name in primaries(spec) {
-            fault(state, spec, name, changed.contains(&name)).map_or(Ok(()), |fault| blame(&[spec.name.as_str(), name], fault))?;
+            let was_paired = before.spec_named(&spec.name).is_some_and(|old| primaries(old).contains(name));
+            fault(state, spec, name, was_paired).map_or(Ok(()), |fault| blame(&[spec.name.as_str(), name], fault))?;
         }
     }
     if specs().all(|spec| spec.task.iter().all(|task| task.network_primary().is_none())) {
@@ -53,15 +54,11 @@ pub fn is_involved(state: &State, old: Option<&v1::ServiceSpec>, new: Option<&v1
 }
 
 /// Why a sidecar cannot use a primary, and the remedy.
-fn fault(state: &State, spec: &v1::ServiceSpec, name: &str, is_changed: bool) -> Option<(String, String)> {
+fn fault(state: &State, spec: &v1::ServiceSpec, name: &str, was_paired: bool) -> Option<(String, String)> {
     let (sidecar, task) = (&spec.name, spec.task.as_ref()?);
     let because = |why: &str, hint: &str| Some((format!("service `{sidecar}` runs beside `{name}`, {why}"), hint.to_owned()));
     let Some(other) = state.service_named(name).filter(|other| !other.is_retiring).and_then(|other| other.spec.as_ref()) else {
-        return if is_changed {
-            because("which would be removed", &format!("remove or change `{sidecar}` first"))
-        } else {
-            because("which does not exist", "create it first; a service of a stack is named STACK_SERVICE")
-        };
+        return because("which does not exist", "create it first; a service of a stack is named STACK_SERVICE").filter(|_| !was_paired);
     };
     if spec.mode().is_global() != other.mode().is_global() {
         return because("and only one of them is global", "make both global, or neither");

@@ -93,6 +93,9 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
 pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v1::EditVolumes, Failure> {
     let node = |field, id| convert::id(field, id).map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error));
     let (from, to): (NodeId, NodeId) = (node("from_node_id", &moved.from_node_id)?, node("to_node_id", &moved.to_node_id)?);
+    if commit && moved.phase() == VolumeMovePhase::Unrecorded {
+        return end_move_without_slots(state, moved, from, to);
+    }
     let copies: Vec<&v1::VolumeCopy> =
         state.volume_copies_on(from).filter(|copy| copy.destination() == Some(to) && copy.move_id == moved.id).collect();
     if !commit {
@@ -136,6 +139,25 @@ pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v
         });
         let claims = state.claims_on(&copy.name, Some(from));
         edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(to), started: true, ..claim.clone() }));
+    }
+    Ok(edit)
+}
+
+/// Makes the original obsolete, so that a later service takes the copy. That stays unrecorded, whatever its node had before.
+fn end_move_without_slots(state: &State, moved: &v1::VolumeMove, from: NodeId, to: NodeId) -> Result<v1::EditVolumes, Failure> {
+    let mut edit = v1::EditVolumes::default();
+    for volume in &moved.volumes {
+        check_ready(state, &volume.name)?;
+        let [original, replaced] = [from, to].map(|node| state.volume_copy(&volume.name, node));
+        if original.is_some_and(v1::VolumeCopy::is_current) {
+            let message = format!("a service has begun to use volume `{}`", volume.name);
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("run the same command again"));
+        }
+        edit.removed_copies.extend(replaced.filter(|copy| copy.state() == VolumeCopyState::Obsolete).cloned());
+        if original.is_none() && state.node(from).is_some() {
+            let original = obsolete(state, &record(state, &volume.name, from));
+            edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, successor_created_ms: volume.created_ms, ..original });
+        }
     }
     Ok(edit)
 }

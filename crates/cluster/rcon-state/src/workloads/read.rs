@@ -48,6 +48,18 @@ impl State {
         ids.filter_map(|(_, id)| Some((*id, self.service(*id)?)))
     }
 
+    /// The services whose specification names a primary, in order of their ids.
+    pub fn sidecars_of<'a>(&'a self, primary: &str) -> impl Iterator<Item = (ServiceId, &'a v1::Service)> + use<'a> {
+        let ids = self.workloads.index.sidecars.range((primary.to_owned(), first())..=(primary.to_owned(), last()));
+        ids.filter_map(|(_, id)| Some((*id, self.service(*id)?)))
+    }
+
+    /// Whether any specification names a primary.
+    #[must_use]
+    pub fn has_sidecars(&self) -> bool {
+        !self.workloads.index.sidecars.is_empty()
+    }
+
     /// The services that have ports or routes in the routing mesh, in order of their ids.
     pub fn mesh_services(&self) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
         self.workloads.index.in_mesh.iter().filter_map(|id| Some((*id, self.service(*id)?)))

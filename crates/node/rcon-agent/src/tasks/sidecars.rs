@@ -25,11 +25,6 @@ pub fn has_lost_namespace(spec: &v1::TaskSpec, primaries: &[Primary]) -> bool {
 
 /// Replaces each `service:NAME` by that service's container.
 pub fn join(request: &mut v1::CreateContainerRequest, primaries: &[Primary]) -> Result<(), Failure> {
-    let donor = request.security.as_ref().and_then(|security| find(primaries, sidecars::primary(&security.ipc)?));
-    if let Some(Primary { service, shares_ipc: false, .. }) = donor {
-        let message = format!("service `{service}` does not share its IPC namespace; give it `ipc: shareable`");
-        return Err(Failure::new(FailureKind::FailedPrecondition, message));
-    }
     let networks = request.networks.iter_mut().map(|attachment| &mut attachment.network);
     let namespaces = request.security.iter_mut().flat_map(|security| [&mut security.pid, &mut security.ipc]).chain(networks);
     let mounts = request.volumes_from.iter_mut().map(|reference| ("", reference));
@@ -56,7 +51,7 @@ mod tests {
     const ID: ContainerId = ContainerId::from_bytes([7; 32]);
 
     fn created() -> Primary {
-        Primary { container: ID, service: "vpn".into(), is_running: false, has_ended: false, is_restarted: false, shares_ipc: false }
+        Primary { container: ID, service: "vpn".into(), is_running: false, has_ended: false, is_restarted: false }
     }
 
     fn spec(network: &str, volumes_from: &[&str]) -> v1::TaskSpec {
@@ -83,8 +78,7 @@ mod tests {
         let mut asked = spec("service:vpn", &["service:vpn:ro"]).container.unwrap();
         asked.security = Some(v1::Security { pid: "host".into(), ipc: "service:vpn".into(), ..Default::default() });
         assert!(join(&mut asked.clone(), &[]).unwrap_err().message.contains("no container"));
-        assert!(join(&mut asked.clone(), &[created()]).unwrap_err().message.contains("ipc: shareable"));
-        join(&mut asked, &[Primary { shares_ipc: true, ..created() }]).unwrap();
+        join(&mut asked, &[created()]).unwrap();
         let (security, container) = (asked.security.unwrap(), format!("container:{ID}"));
         assert_eq!((&asked.networks[0].network, &security.ipc, security.pid.as_str()), (&container, &container, "host"));
         assert_eq!(asked.volumes_from, [format!("{ID}:ro")]);

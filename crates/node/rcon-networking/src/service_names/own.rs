@@ -5,6 +5,7 @@
 //! same answer as any client.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
@@ -18,30 +19,42 @@ use crate::limits::OWN_NAME_PEERS;
 impl ServiceNames<'_> {
     /// For the tasks of this node on a network, by the ids of their endpoints: the hosts that hide those of the network.
     pub(crate) fn own_hosts(&self, network: &Bytes, endpoints: &[v1::Endpoint]) -> BTreeMap<Bytes, Vec<DnsHost>> {
-        let (mut backends, mut containers) = (BTreeMap::<&Bytes, Vec<&v1::Endpoint>>::new(), BTreeSet::new());
-        for endpoint in endpoints.iter().filter(|endpoint| self.has_container(endpoint)) {
-            if endpoint.task_id.is_empty() {
-                containers.extend(lowercase(&endpoint.name, &endpoint.aliases));
-            } else if endpoint.serving || endpoint.awaits_port {
-                backends.entry(&endpoint.service_id).or_default().push(endpoint);
+        let is_own = |endpoint: &&v1::Endpoint| !endpoint.task_id.is_empty() && self.held.contains(&endpoint.id);
+        let tasks: Vec<&v1::Endpoint> = endpoints.iter().filter(is_own).collect();
+        let services = || self.services.iter().filter(|service| service.network_id == network);
+        let own_ids: BTreeSet<&Bytes> = tasks.iter().map(|task| &task.service_id).collect();
+        let own = services().filter(|service| own_ids.contains(&service.service_id));
+        let by_id: BTreeMap<&Bytes, &v1::ServiceAddress> = own.map(|service| (&service.service_id, service)).collect();
+        // Only the names of this node's tasks, and the services that hold them, are indexed.
+        let own_names = by_id.values().flat_map(|service| lowercase(&service.name, &service.aliases));
+        let mut by_name: BTreeMap<String, Vec<&v1::ServiceAddress>> = own_names.map(|name| (name.into_owned(), Vec::new())).collect();
+        let mut backends = BTreeMap::<&Bytes, Vec<&v1::Endpoint>>::new();
+        for service in services() {
+            for name in lowercase(&service.name, &service.aliases) {
+                let Some(holders) = by_name.get_mut(&*name) else { continue };
+                holders.push(service);
+                backends.insert(&service.service_id, Vec::new());
             }
         }
-        let (mut by_id, mut by_name) = (BTreeMap::new(), BTreeMap::<String, Vec<&v1::ServiceAddress>>::new());
-        for service in self.services.iter().filter(|service| service.network_id == network) {
-            by_id.insert(&service.service_id, service);
-            lowercase(&service.name, &service.aliases).for_each(|name| by_name.entry(name).or_default().push(service));
+        for endpoint in endpoints.iter().filter(|endpoint| self.has_container(endpoint)) {
+            if endpoint.task_id.is_empty() {
+                // A standalone container keeps a name that it shares with a service.
+                lowercase(&endpoint.name, &endpoint.aliases).for_each(|name| drop(by_name.remove(&*name)));
+            } else if let Some(known) = backends.get_mut(&endpoint.service_id).filter(|_| endpoint.serving || endpoint.awaits_port) {
+                known.push(endpoint);
+            }
         }
         let mut found = BTreeMap::<Bytes, Vec<DnsHost>>::new();
-        for task in endpoints.iter().filter(|endpoint| !endpoint.task_id.is_empty() && self.held.contains(&endpoint.id)) {
+        for task in tasks {
             let Some(service) = by_id.get(&task.service_id) else { continue };
-            // A standalone container keeps a name that it shares with the service.
-            for name in lowercase(&service.name, &service.aliases).filter(|name| !containers.contains(name)) {
-                let holders = by_name.get(&name).into_iter().flatten();
+            for name in lowercase(&service.name, &service.aliases) {
+                let Some(holders) = by_name.get(&*name) else { continue };
                 let peers: Vec<IpAddr> = holders
+                    .iter()
                     .flat_map(|holder| peers(task, holder, backends.get(&holder.service_id).map_or(&[][..], Vec::as_slice)))
                     .collect();
                 if !task.serving || peers.is_empty() {
-                    let host = DnsHost { names: vec![name], addresses: [addresses(&task.ipv4, &task.ipv6), peers].concat() };
+                    let host = DnsHost { names: vec![name.into_owned()], addresses: [addresses(&task.ipv4, &task.ipv6), peers].concat() };
                     found.entry(task.id.clone()).or_default().push(host);
                 }
             }
@@ -64,6 +77,9 @@ fn peers(task: &v1::Endpoint, service: &v1::ServiceAddress, backends: &[&v1::End
     if others.next().is_some() { vips } else { Vec::new() }
 }
 
-fn lowercase<'a>(name: &'a str, aliases: &'a [String]) -> impl Iterator<Item = String> {
-    aliases.iter().map(String::as_str).chain([name]).map(str::to_ascii_lowercase)
+fn lowercase<'a>(name: &'a str, aliases: &'a [String]) -> impl Iterator<Item = Cow<'a, str>> {
+    let names = aliases.iter().map(String::as_str).chain([name]);
+    names.map(
+        |name| if name.bytes().any(|byte| byte.is_ascii_uppercase()) { Cow::Owned(name.to_ascii_lowercase()) } else { Cow::Borrowed(name) },
+    )
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream::BoxStream};
 use rcon_engine::{
-    ContainerState, EngineError, Exit, Health, IpcNamespace, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal,
+    ContainerState, EngineError, Exit, Health, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal,
 };
 use rcon_netplan::PublishedPort;
 use rcon_networking::{
@@ -52,8 +52,6 @@ pub struct Primary {
     pub has_ended: bool,
     /// Whether it was restarted in place after the sidecar's last start.
     pub is_restarted: bool,
-    /// Whether other containers may join its IPC namespace.
-    pub shares_ipc: bool,
 }
 
 /// One run of a task's container.
@@ -150,7 +148,6 @@ impl Containers {
             is_running: record.state == ContainerState::Running,
             has_ended: record.exit.is_some() && !record.is_alive(),
             is_restarted: record.run > 1 && joined_ms.is_some() && record.started_ms > joined_ms,
-            shares_ipc: record.security.ipc == IpcNamespace::Shareable,
         })
     }
 

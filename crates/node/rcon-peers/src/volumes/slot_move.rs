@@ -294,7 +294,7 @@ impl Move {
 }
 
 /// Repeats a call to the managers while they have no leader, or other writes keep coming in between.
-async fn patiently<T, F: Future<Output = Result<T, Failure>>>(call: impl Fn() -> F) -> Result<T, Failure> {
+pub(super) async fn patiently<T, F: Future<Output = Result<T, Failure>>>(call: impl Fn() -> F) -> Result<T, Failure> {
     let begun = Instant::now();
     loop {
         match call().await {

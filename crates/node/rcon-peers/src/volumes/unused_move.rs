@@ -1,15 +1,14 @@
-//! Moves a volume that no container has, and of which the cluster has no record: it is whole on the one node before it goes from the other.
+//! Moves a volume that no container has, and that no slot has claimed.
 //!
-//! Nothing records such a move, so no record could mark its original as obsolete. An interrupted one may leave the volume on both nodes.
+//! The only write comes after the copy, and makes the original obsolete. An interrupted move may leave two copies that are not.
 
 use std::time::UNIX_EPOCH;
 
 use rcon_membership::members::{Member, find};
-use rcon_proto::v1;
-use rcon_rpc::status_to_failure;
+use rcon_proto::{convert::id_bytes, v1, volumes::OBSOLETE};
 use rcon_types::{Failure, FailureKind};
 
-use super::{ClusterVolumes, has_its_files, named, removal};
+use super::{ClusterVolumes, has_its_files, named, removal, slot_move::patiently};
 
 impl ClusterVolumes {
     pub(super) async fn relocate_unused(&self, asked: &v1::MoveVolumeRequest, members: Vec<Member>) -> Result<v1::VolumeView, Failure> {
@@ -27,17 +26,33 @@ impl ClusterVolumes {
             FailureKind::AlreadyExists | FailureKind::NotFound => failure,
             _ => failure.during(stays(&volume, &from)),
         })?;
-        let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
+        let during = format!(
+            "volume `{}` was copied to node `{}`, and its original on `{}` may not be marked as obsolete",
+            volume.name, to.hostname, from.hostname
+        );
         self.refuse_changed(to, &copy).await.map_err(|failure| failure.during(&during))?;
-        let Err(failure) = self.client(&from)?.remove(removal(&volume)).await.map_err(status_to_failure) else {
+        let Err(failure) = self.retire_original(&volume, &from, &copy, to).await else {
             return Ok(v1::VolumeView { node: to.hostname.clone(), ..copy });
         };
-        // Only a refusal proves that the original is still there.
+        // Only a refusal proves that the original is not obsolete.
         let undo = v1::RemoveVolumeRequest { files_only, ..removal(&copy) };
         if failure.kind == FailureKind::FailedPrecondition && self.client(to)?.remove(undo).await.is_ok() {
             return Err(failure.during(stays(&volume, &from)));
         }
         Err(failure.during(during).hint(format!("`rconctl volume rm --node {} {}` removes the original", from.hostname, volume.name)))
+    }
+
+    /// Has the managers record the original as obsolete, unless a container has had it since it was listed.
+    async fn retire_original(&self, volume: &v1::VolumeView, from: &Member, copy: &v1::VolumeView, to: &Member) -> Result<(), Failure> {
+        let (name, generation) = (volume.name.clone(), Some(volume.generation));
+        if self.volume_on(from, &name).await?.is_some_and(|now| now.generation != volume.generation || !now.users.is_empty()) {
+            let message = format!("volume `{name}` has been used in the meantime");
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("run the same command again"));
+        }
+        let volumes = vec![v1::MovedVolume { name, generation, created_ms: copy.created_ms, ..Default::default() }];
+        let mut moved = v1::VolumeMove { from_node_id: id_bytes(from.id), to_node_id: id_bytes(to.id), volumes, ..Default::default() };
+        moved.set_phase(v1::VolumeMovePhase::Unrecorded);
+        patiently(|| self.control.end_volume_move(&moved, true)).await
     }
 
     /// The volume on the node that `--from` names.
@@ -49,7 +64,7 @@ impl ClusterVolumes {
         Ok(v1::VolumeView { node: from.hostname.clone(), ..volume })
     }
 
-    /// The one node that has a volume of this name. The destination, and then empty volumes, count only if there is no other.
+    /// The one node that has a volume of this name. Obsolete copies, the destination, and then empty volumes count only if there is no other.
     async fn holder(&self, candidates: Vec<Member>, name: &str, to: &Member) -> Result<(Member, v1::VolumeView), Failure> {
         let mut holders = Vec::new();
         let mut silent = Vec::new();
@@ -60,6 +75,12 @@ impl ClusterVolumes {
             }
         }
         let also = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
+        let recorded = self.control.recorded_volumes(name).await?;
+        let is_obsolete =
+            |volume: &v1::VolumeView| recorded.iter().any(|copy| copy.node_id == volume.node_id && copy.condition == OBSOLETE);
+        if holders.iter().any(|(_, volume)| !is_obsolete(volume) && volume.is_empty != Some(true)) {
+            holders.retain(|(_, volume)| !is_obsolete(volume));
+        }
         if holders.len() > 1 {
             holders.retain(|(member, _)| member.id != to.id);
         }
