@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use rcon_planner::protection;
+use rcon_planner::{directories, protection};
 use rcon_proto::{
     convert,
     v1::{self, ServiceChange, op::Op},
@@ -84,6 +84,7 @@ pub(super) async fn roll_back(shared: &Shared, request: v1::ServiceChangeRequest
                 .hint("it was never updated, or its last update was rolled back automatically")
         })?;
         check_runnable(state, spec)?;
+        spare_directories(state, spec)?;
         spare_running_job(state, id, spec, ServiceChange::Rollback)?;
         let ops = vec![update_op(service, spec, ServiceChange::Rollback)];
         checked(state, ops, &[(service.spec.as_ref(), Some(spec))], &request.unprotect).map(Some)
@@ -180,6 +181,14 @@ fn spare_running_job(state: &State, id: ServiceId, spec: &v1::ServiceSpec, kind:
     Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
 }
 
+/// Refuses a previous specification that has an earlier volume for a relative directory with data.
+fn spare_directories(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let Some(volume) = directories::keep_changed(state, &mut spec.clone()).pop_first() else { return Ok(()) };
+    let message = format!("the rollback would take service `{}` off volume `{volume}`, which tasks have changed", spec.name);
+    let hint = format!("use `rconctl stack rollback {}`, which keeps that volume", spec.stack().unwrap_or_default());
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+}
+
 fn force_update(spec: Option<&v1::ServiceSpec>) -> u64 {
     spec.and_then(|spec| spec.task.as_ref()).map_or(0, |task| task.force_update)
 }
@@ -246,10 +255,33 @@ fn secret_keys(spec: &v1::ServiceSpec) -> Vec<ObjectKey> {
 
 #[cfg(test)]
 mod tests {
-    use rcon_proto::v1;
+    use rcon_proto::{convert::id_bytes, services::STACK_LABEL, v1};
     use rcon_state::ObjectKey;
+    use rcon_types::mount::DIRECTORY_LABEL;
 
     use crate::fixture::{Fixture, service_spec};
+
+    #[test]
+    fn a_rollback_does_not_leave_a_changed_directory() {
+        let with = |name: &str| {
+            let labels = [(DIRECTORY_LABEL.to_owned(), "true".to_owned())].into();
+            let source = Some(v1::mount::Source::Volume(v1::VolumeMount { name: name.to_owned(), labels, ..Default::default() }));
+            let mut spec = service_spec("web", &[], None);
+            spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+            let container = spec.task.get_or_insert_default().container.get_or_insert_default();
+            container.mounts.push(v1::Mount { target: "/data".to_owned(), read_only: false, source });
+            spec
+        };
+        let (mut fixture, previous, name) = (Fixture::new(), with("shop_dir.data-11111111"), "shop_dir.data-22222222");
+        fixture.create_service(with(name));
+        super::spare_directories(&fixture.state, &previous).unwrap();
+        let node = fixture.state.nodes().next().unwrap().0;
+        let (node_id, version) = (id_bytes(node), fixture.state.volume_inventory(node).map_or(0, |inventory| inventory.version));
+        let changed = vec![v1::NodeVolume { name: name.to_owned(), content: v1::VolumeContent::Data.into(), ..Default::default() }];
+        let update = v1::UpdateVolumeInventory { node_id, version, is_last: true, changed, ..Default::default() };
+        fixture.apply(vec![v1::op::Op::UpdateVolumeInventory(update)]);
+        assert!(super::spare_directories(&fixture.state, &previous).unwrap_err().message.contains(name));
+    }
 
     #[test]
     fn the_change_of_a_scheduled_job_conflicts_with_the_start_of_a_run() {

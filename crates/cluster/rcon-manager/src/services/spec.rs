@@ -2,6 +2,7 @@
 //!
 //! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
 
+mod binds;
 mod drain;
 mod lifecycle;
 mod order;
@@ -55,6 +56,7 @@ pub(crate) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     policy::normalise(&mut spec)?;
     sidecars::validate(&spec)?;
     order::normalise(&mut spec);
+    binds::normalise(state, &mut spec);
     drain::normalise(state, &mut spec);
     required_volumes(&mut spec);
     rcon_planner::volumes::standby::validate(&spec)?;

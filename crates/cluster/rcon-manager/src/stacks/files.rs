@@ -12,7 +12,6 @@ use rcon_state::State;
 use rcon_types::{FailureKind, NodeId};
 use tokio::time::timeout;
 
-use super::directory_volumes::nodes_to_ask;
 use crate::{images::concurrently, limits::LOADED_IMAGE_SEARCH, shared::Shared};
 
 /// Gives each bind the image with the same files that a release of the stack has, unless all nodes have lost that.
@@ -35,10 +34,10 @@ pub(super) async fn reuse_seeds(shared: &Shared, state: &State, stack: &str, req
     }
 }
 
-/// Has the nodes of the volumes that the deploy may replace report them now. Returns those that have not.
-pub(super) async fn refresh_reports(shared: &Shared, state: &State, stack: &str, request: &v1::DeployRequest) -> BTreeSet<NodeId> {
+/// Has these nodes report their volumes now. Returns those that have not.
+pub(super) async fn refresh_reports(shared: &Shared, state: &State, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let mut calls = Vec::new();
-    for node in nodes_to_ask(state, stack, request) {
+    for node in nodes {
         let is_ready = state.node(node).is_some_and(|node| node.state() == v1::NodeState::Ready);
         let channel = shared.daemon().ok().filter(|_| is_ready).and_then(|daemon| daemon.forwarded_to(&node.to_string()));
         calls.push(Box::pin(async move {

@@ -7,18 +7,21 @@ mod refusals;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    iter::successors,
     path::{Component, Path, PathBuf},
 };
 
+use rcon_planner::directories;
 use rcon_proto::{
     binds::{is_path, tracked_path},
     convert::id_bytes,
     seeds,
     services::STACK_LABEL,
     v1::{self, mount::Source},
+    volumes::MAY_BE_EMPTY_LABEL,
 };
 use rcon_state::State;
-use rcon_types::Failure;
+use rcon_types::{Failure, mount::DIRECTORY_LABEL};
 
 use super::{deploy::Desired, directory_volumes};
 
@@ -31,7 +34,7 @@ pub(super) struct RelativeBinds<'a> {
     desired: &'a Desired,
     binds: Vec<Bind<'a>>,
     /// By the directory's path on the client.
-    written: BTreeMap<&'a Path, Result<Place<'a>, Failure>>,
+    written: BTreeMap<PathBuf, Result<Place<'a>, Failure>>,
 }
 
 /// What the client is told about one service.
@@ -79,10 +82,39 @@ impl<'a> RelativeBinds<'a> {
         for bind in writable {
             if !this.written.keys().any(|outer| bind.source().starts_with(outer)) {
                 let place = this.place_of_written(bind, &known);
-                this.written.insert(bind.source(), place);
+                this.written.insert(bind.source().to_owned(), place);
             }
         }
+        this.add_written_outside();
         this
+    }
+
+    /// Adds the directories whose writers are not in the deploy and keep running, as far as a bind is at, in or above one.
+    fn add_written_outside(&mut self) {
+        let (state, Desired { options, request, .. }) = (self.state, self.desired);
+        let mut outside = state.services_of_stack(&options.stack);
+        outside.retain(|name, _| !request.prune && request.services.iter().flat_map(|wanted| &wanted.spec).all(|spec| spec.name != *name));
+        let mut volumes = BTreeMap::new();
+        for task in outside.into_values().filter_map(|(_, service)| service.spec.as_ref()?.task.as_ref()) {
+            for (mount, volume) in task.named_volumes().filter(|(mount, _)| !mount.read_only) {
+                let place = Place::Kept(v1::VolumeMount { subpath: String::new(), ..volume.clone() }, task.seed(&mount.target));
+                volumes.insert(directories::without_digest(&volume.name), place);
+            }
+        }
+        for bind in self.binds.clone().into_iter().filter(|_| !volumes.is_empty()) {
+            let own = (Path::new(&bind.files.path), bind.source());
+            let above = successors(Some(own), |&(path, source)| path.file_name().and(path.parent()).zip(source.parent()));
+            let mounts = self.current(bind).into_iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::named_volumes);
+            let below = mounts.filter_map(|(mount, _)| Path::new(&mount.target).strip_prefix(&bind.mount.target).ok());
+            let above = above.map(|(path, source)| (path, source, Path::new("")));
+            for (path, source, inside) in above.chain(below.map(|inside| (own.0, own.1, inside))) {
+                let base = directory_volumes::base_name(&options.stack, &join(&path.to_string_lossy(), inside));
+                let source = PathBuf::from(join(&source.to_string_lossy(), inside));
+                if let Some(place) = volumes.get(base.as_str()).filter(|_| !self.written.keys().any(|outer| source.starts_with(outer))) {
+                    self.written.insert(source, Ok(place.clone()));
+                }
+            }
+        }
     }
 
     /// Replaces the relative binds of `spec`, which is a copy of a service of the deploy.
@@ -95,8 +127,9 @@ impl<'a> RelativeBinds<'a> {
                 None => (Path::new(""), self.place_of_other(bind)?),
             };
             self.check_swap(bind, &place, inside)?;
+            self.check_added(bind, &place, inside)?;
             notes.warnings.extend(self.unused_files(bind, &place));
-            self.mount(spec, bind.mount.clone(), (&place, inside), &mut notes)?;
+            self.mount(spec, self.asked_mount(bind, &place), (&place, inside), &mut notes)?;
             // The reader of a directory must see what others write further down.
             for (inner, inner_place) in self.written.iter().filter(|_| outer.is_none()) {
                 let Ok(below) = inner.strip_prefix(bind.source()) else { continue };
@@ -115,9 +148,10 @@ impl<'a> RelativeBinds<'a> {
     fn place_of_written(&self, bind: Bind<'a>, known: &BTreeSet<&str>) -> Result<Place<'a>, Failure> {
         let (stack, has_files) = (&self.desired.options.stack, bind.files.has_files);
         let (base, wanted) = (directory_volumes::base_name(stack, &bind.files.path), directory_volumes::name(stack, bind.files));
-        let labels = BTreeMap::from([(STACK_LABEL.to_owned(), stack.clone())]);
+        let labels = [(STACK_LABEL, stack.as_str()), (DIRECTORY_LABEL, "true"), (MAY_BE_EMPTY_LABEL, "true")];
+        let labels = BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let volume = |name: &str| v1::VolumeMount { name: name.to_owned(), no_copy: true, labels: labels.clone(), ..Default::default() };
-        let mounted = directory_volumes::mounted(self.state, stack, &base);
+        let mounted = directories::mounted(self.state, stack, &base);
         if mounted.is_none() {
             if self.is_on_node() && has_files {
                 return Ok(Place::Here);
@@ -128,7 +162,7 @@ impl<'a> RelativeBinds<'a> {
             }
         }
         let created_ms = |name: &str| self.state.reported_volumes(name).map(|(_, volume)| volume.created_ms).max();
-        let left = known.iter().copied().filter(|name| directory_volumes::without_digest(name) == base && self.changed_on(name).is_some());
+        let left = known.iter().copied().filter(|name| directories::without_digest(name) == base && self.changed_on(name).is_some());
         let existing = mounted.or_else(|| Some((left.max_by_key(|name| (*name == wanted, created_ms(name)))?, None)));
         match existing {
             Some((name, seed)) if self.is_on_node() || !has_files => return Ok(Place::Kept(volume(name), seed)),
@@ -156,8 +190,17 @@ impl<'a> RelativeBinds<'a> {
             return Ok(Place::Here);
         }
         refusals::check_can_travel(bind)?;
+        self.check_unshared(bind)?;
         let subpath = if bind.files.is_file { seeds::FILE_ENTRY.to_owned() } else { String::new() };
         Ok(Place::Filled(v1::VolumeMount { no_copy: true, subpath, ..Default::default() }, bind.files))
+    }
+
+    /// Only one node has the files of a bind, so the other nodes of a global service must not create an empty directory in their place.
+    fn asked_mount(&self, bind: Bind<'a>, place: &Place<'_>) -> v1::Mount {
+        let is_new = matches!(place, Place::Here) && !bind.files.has_files;
+        let was_created = matches!(self.current_source(bind), Some(Source::Bind(old)) if old.make_missing);
+        let make_missing = bind.asked.make_missing && (!bind.spec.mode().is_global() || is_new || was_created);
+        v1::Mount { source: Some(Source::Bind(v1::BindMount { make_missing, ..bind.asked.clone() })), ..bind.mount.clone() }
     }
 
     /// Gives `spec` the bind `mount` with the path `inside` of a place as its source.
@@ -260,7 +303,7 @@ impl<'a> RelativeBinds<'a> {
     }
 
     fn changed_on(&self, name: &str) -> Option<rcon_types::NodeId> {
-        directory_volumes::changed_on(self.state, name, &self.desired.silent_nodes)
+        directories::changed_on(self.state, name, &self.desired.silent_nodes)
     }
 
     const fn is_on_node(&self) -> bool {

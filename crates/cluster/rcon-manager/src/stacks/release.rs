@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     call::Call,
     deploy::{self, Desired},
-    files,
+    directory_volumes, files,
     jobs::{self, RunningJob},
     networks::Encryption,
     plan::Plan,
@@ -54,7 +54,8 @@ pub(super) async fn deploy(call: Call, mut stream: Streaming<v1::DeployRequest>)
     let images = rcon_spawn::boxed(images::pin(&call.shared, &state, &mut request.services, &request.logins)).await;
     let local: BTreeSet<String> = images.iter().flatten().filter_map(|pinned| pinned.local_digest.clone()).collect();
     rcon_spawn::boxed(files::reuse_seeds(&call.shared, &state, &options.stack, &mut request)).await;
-    let silent_nodes = rcon_spawn::boxed(files::refresh_reports(&call.shared, &state, &options.stack, &request)).await;
+    let nodes = directory_volumes::nodes_to_ask(&state, &options.stack, &request);
+    let silent_nodes = rcon_spawn::boxed(files::refresh_reports(&call.shared, &state, nodes)).await;
     let client_node = request.is_on_node.then(|| call.shared.identity.node_id());
     let desired = Desired { options: options.clone(), request, images, client_node, silent_nodes };
     let planner: Planner = Arc::new(move |state: &State| deploy::plan(state, &desired, rcon_clock::now_ms()));
@@ -63,6 +64,9 @@ pub(super) async fn deploy(call: Call, mut stream: Streaming<v1::DeployRequest>)
 
 pub(super) async fn roll_back(call: Call, request: v1::RollbackRequest) -> Result<(), Failure> {
     let (to, options) = (request.to, begin(&call, request.options).await?);
+    let state = call.shared.replica.read().await?;
+    let nodes = directory_volumes::nodes_with_unchanged(&state, &options.stack);
+    rcon_spawn::boxed(files::refresh_reports(&call.shared, &state, nodes)).await;
     let planned = options.clone();
     let planner: Planner = Arc::new(move |state: &State| rollback::plan(state, &planned, to, rcon_clock::now_ms()));
     rcon_spawn::boxed(run(&call, &options, planner, &BTreeSet::new(), "rolled back")).await

@@ -8,7 +8,6 @@ use rcon_types::{Failure, FailureKind};
 
 use super::{
     deploy::require_own,
-    directory_volumes,
     plan::{Plan, object},
     secrets::object_kind,
     staying::{self, repeats_one_off},
@@ -145,7 +144,7 @@ fn add(plan: &mut Plan, state: &State, step: RollbackStep<'_>) -> Result<(), Fai
     if let Some(old) = state.spec_named(name) {
         require_own(&plan.stack, "service", name, &old.labels)?;
     }
-    spec.task.iter_mut().for_each(|task| directory_volumes::keep_changed(state, &plan.stack, task));
+    rcon_planner::directories::keep_changed(state, &mut spec);
     check_runnable(state, &spec)?;
     let change = if current.is_some() { ServiceChange::Rollback } else { ServiceChange::Create };
     let mut status = rcon_planner::status_after(current, &spec, change, plan.now_ms);

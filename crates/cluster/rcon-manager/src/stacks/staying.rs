@@ -117,7 +117,7 @@ fn has_data(spec: Option<&v1::TaskSpec>, task: &v1::Task) -> bool {
     let mut mounts = spec.iter().flat_map(|spec| &spec.container).flat_map(|container| &container.mounts);
     mounts.any(|mount| !mount.read_only && is_data(mount))
         || task.volumes.iter().any(|volume| !volume.target.is_empty())
-        || task.status.iter().flat_map(|status| &status.anonymous_volumes).any(|volume| volume.is_changed)
+        || task.changed_volumes().next().is_some()
 }
 
 /// The names of the volumes and the sources of the binds that `spec` writes to, and `other` does not.

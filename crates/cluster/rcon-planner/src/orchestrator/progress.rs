@@ -8,7 +8,8 @@ use rcon_state::migrate;
 
 use super::{Context, attempt::Attempt, census::Census, task};
 use crate::{
-    cron::Schedule, outdated::is_outdated, protection, scheduler::explain_unplaced, spec::update_state, status::next_run, volumes,
+    cron::Schedule, directories, outdated::is_outdated, protection, scheduler::explain_unplaced, spec::update_state, status::next_run,
+    volumes,
 };
 
 /// The operation that pauses or rolls back an update with too many failed slots.
@@ -39,11 +40,13 @@ pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
     Some(Op::SetServiceStatus(v1::SetServiceStatus { service_id, spec_version, status: Some(status) }))
 }
 
-/// The previous specification with the protection of the current one, and the notes on that. `None` if it lacks none.
+/// The previous specification with the protection and the changed directories of the current one, and the notes on that. `None` if it lacks none.
 fn protected_previous_spec(context: &Context<'_>) -> Option<(v1::ServiceSpec, String)> {
     let mut restored = context.service.previous_spec.clone().filter(|_| migrate::is_current(context.state))?;
     let mut notes = protection::keep(&mut restored, context.spec);
     notes.extend(protection::keep_networks(context.state, &mut restored, context.spec));
+    let kept = directories::keep_changed(context.state, &mut restored);
+    notes.extend(kept.iter().map(|name| format!("volume `{name}` stays, because tasks have changed it")));
     (!notes.is_empty()).then(|| (restored, format!("; {}", notes.join("; "))))
 }
 

@@ -47,11 +47,9 @@ impl RelativeBinds {
             source.digest = source.tree.digest().map_err(|error| unreadable(&source.path, &error))?;
         }
         for bind in request.services.iter_mut().flat_map(|service| &mut service.relative_binds) {
-            if let Some(Source { tree, digest, .. }) = binds.0.get(&bind.path) {
-                (bind.is_file, bind.has_files, bind.digest) = (tree.is_file(), tree.has_files(), digest.clone());
-            } else if let Some(path) = paths.get(&bind.path) {
-                (bind.is_file, bind.has_files) = (path.metadata().is_ok_and(|found| !found.is_dir()), tree::has_files(path));
-            }
+            let Some(path) = paths.get(&bind.path) else { continue };
+            (bind.is_file, bind.has_files) = (path.metadata().is_ok_and(|found| !found.is_dir()), tree::has_files(path));
+            bind.digest = binds.0.get(&bind.path).map(|source| source.digest.clone()).unwrap_or_default();
         }
         Ok(binds)
     }

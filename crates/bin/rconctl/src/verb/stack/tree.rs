@@ -70,16 +70,6 @@ impl Tree {
         Ok(tree)
     }
 
-    /// Whether it is a single file.
-    pub fn is_file(&self) -> bool {
-        self.entries.first().is_some_and(|entry| entry.metadata.is_file())
-    }
-
-    /// Whether it has more than directories and placeholders.
-    pub fn has_files(&self) -> bool {
-        self.entries.iter().any(|entry| !entry.metadata.is_dir() && !is_placeholder(&entry.name))
-    }
-
     /// Of the names, modes and contents. Empty if nothing is there.
     pub fn digest(&self) -> io::Result<String> {
         if self.entries.is_empty() && self.created.is_empty() {
@@ -107,7 +97,7 @@ impl Tree {
     }
 }
 
-/// As [`Tree::has_files`], for a path that is used where it is. What cannot be read, such as a database's directory, has files.
+/// Whether a path has more than directories and placeholders. What cannot be read, such as a database's directory, has files.
 pub fn has_files(source: &Path) -> bool {
     let mut waiting = vec![source.to_owned()];
     while let Some(directory) = waiting.pop() {
@@ -118,7 +108,7 @@ pub fn has_files(source: &Path) -> bool {
         for entry in entries {
             match entry {
                 Ok(entry) if entry.file_type().is_ok_and(|kind| kind.is_dir()) => waiting.push(entry.path()),
-                Ok(entry) if is_placeholder(&entry.path()) => {}
+                Ok(entry) if is_placeholder(&entry.path()) || Os::CURRENT.is_attribute_file(&entry.path()) => {}
                 _ => return true,
             }
         }
@@ -199,10 +189,9 @@ mod tests {
             let (path, inner, mut bytes) = (root.path().join(source), root.path().join("d/a/b"), Vec::new());
             let tree = Tree::list(&path, [inner.as_path()].into_iter()).unwrap();
             tree.pack(&mut bytes).unwrap();
-            assert_eq!(tree.has_files(), has_files(&path));
             let mut archive = tar::Archive::new(&bytes[..]);
             let names: Vec<String> = archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string()).collect();
-            (names.join(" ").replace("./", ""), tree.has_files())
+            (names.join(" ").replace("./", ""), has_files(&path))
         };
         assert_eq!(packed("link"), ("file".to_owned(), true));
         let (names, has_files) = packed("d");

@@ -2,12 +2,15 @@
 
 use std::path::Path;
 
+use rcon_planner::volumes::node_name;
 use rcon_proto::{
     binds::tracked_path,
+    services::PRE_START_LABEL,
+    sidecars,
     v1::{self, mount::Source},
 };
 use rcon_rules::text::printable;
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind};
 
 use super::{Bind, Place, RelativeBinds, join, mount_at};
 
@@ -15,7 +18,7 @@ impl<'a> RelativeBinds<'a> {
     /// Refuses to replace the volume `name` of a written directory if it may have data.
     pub(super) fn check_unchanged(&self, bind: Bind<'a>, name: &str) -> Result<(), Failure> {
         let Some(node) = self.changed_on(name) else { return Ok(()) };
-        let (path, host) = (shown(bind.files), self.hostname(node));
+        let (path, host) = (shown(bind.files), node_name(self.state, name, node));
         let is_changed = self.state.reported_volume(name, node).is_some_and(|volume| volume.has_files() && !volume.equals_seed);
         let why = if is_changed { "tasks have changed that" } else { "its node does not confirm that no task has changed that" };
         let mounts_it = |task: &v1::TaskSpec| task.named_volumes().any(|(_, volume)| volume.name == name);
@@ -63,9 +66,46 @@ impl<'a> RelativeBinds<'a> {
             ));
         }
         let Some(node) = self.changed_on(&old) else { return Ok(()) };
+        let host = node_name(self.state, &old, node);
         Err(refusal(
-            format!("service `{service}` has its data for `{target}` in `{}` on {}, not in `{path}`", printable(&old), self.hostname(node)),
+            format!("service `{service}` has its data for `{target}` in `{}` on {host}, not in `{path}`", printable(&old)),
             format!("change the mount back; to start without that data, which is kept, first run `rconctl service rm {service}`"),
+        ))
+    }
+
+    /// Refuses the files of a new bind inside a volume that stays as it is. For a bind without files, the node creates the directory.
+    pub(super) fn check_added(&self, bind: Bind<'a>, place: &Place<'_>, inside: &Path) -> Result<(), Failure> {
+        let Place::Kept(volume, _) = place else { return Ok(()) };
+        if !bind.files.has_files || inside.as_os_str().is_empty() {
+            return Ok(());
+        }
+        let services = self.state.services_of_stack(&self.desired.options.stack).into_values();
+        let mounts = services.filter_map(|(_, service)| service.spec.as_ref()?.task.as_ref()).flat_map(v1::TaskSpec::named_volumes);
+        let subpaths: Vec<&str> = mounts.filter(|(_, old)| old.name == volume.name).map(|(_, old)| old.subpath.as_str()).collect();
+        if subpaths.is_empty() || subpaths.iter().any(|subpath| Path::new(subpath) == inside) {
+            return Ok(());
+        }
+        let (path, name) = (shown(bind.files), &volume.name);
+        Err(refusal(
+            format!("`{path}` is inside volume `{name}` of an earlier deploy, to which its files cannot be added"),
+            format!("move `{path}` out of that directory; or remove it here, to mount what the volume has at that path"),
+        ))
+    }
+
+    /// Refuses a writable file of which a service would get another copy than its `pre_start` step or its `volumes_from` sidecar.
+    pub(super) fn check_unshared(&self, bind: Bind<'a>) -> Result<(), Failure> {
+        let follows = |spec: &v1::ServiceSpec, name: &str| {
+            let mut inherited = spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.volumes_from);
+            spec.labels.get(PRE_START_LABEL).is_some_and(|owner| owner == name)
+                || inherited.any(|reference| sidecars::primary(reference) == Some(name))
+        };
+        let mut others = self.binds.iter().filter(|other| !bind.mount.read_only && other.source() == bind.source());
+        let Some(other) = others.find(|other| follows(other.spec, &bind.spec.name) || follows(bind.spec, &other.spec.name)) else {
+            return Ok(());
+        };
+        Err(refusal(
+            format!("service `{}` would not see what `{}` writes to the file `{}`", other.spec.name, bind.spec.name, shown(bind.files)),
+            "mount it with `:ro`, or mount its directory".to_owned(),
         ))
     }
 
@@ -95,11 +135,6 @@ impl<'a> RelativeBinds<'a> {
             format!("task {} has changed `{target}`, which `{}` would replace", claim.slot_name(), shown(bind.files)),
             format!("to keep the task's version, undo your change; to give it up, run {stop}`rconctl volume forget {name}`"),
         ))
-    }
-
-    fn hostname(&self, node: NodeId) -> String {
-        let described = self.state.node(node).and_then(|node| node.description.as_ref());
-        described.map_or_else(|| node.to_string(), |description| printable(&description.hostname))
     }
 }
 

@@ -121,3 +121,73 @@ fn a_file_that_no_task_has_changed_is_rolled_back() {
     assert_eq!(fail(&mut fixture), "");
     assert_eq!(mounts(&fixture, "web"), ["/a=file+1"]);
 }
+
+fn of(services: Vec<v1::DesiredService>) -> v1::DeployRequest {
+    v1::DeployRequest { services, prune: false, ..request([]) }
+}
+
+/// Whether each bind of `web` creates its directory.
+fn creates(fixture: &Fixture) -> Vec<bool> {
+    service(fixture, "web").spec.unwrap().task.unwrap().binds().map(|(_, bind)| bind.make_missing).collect()
+}
+
+#[test]
+fn a_service_may_empty_its_directory() {
+    let task = service(&served(from_laptop(&[("spool:/spool", "1")])), "web").spec.unwrap().task.unwrap();
+    assert!(task.named_volumes().next().unwrap().1.has_flag(rcon_proto::volumes::MAY_BE_EMPTY_LABEL));
+}
+
+#[test]
+fn the_nodes_of_a_global_service_create_no_directory_in_place_of_files() {
+    let global = |data: &str| {
+        let mut request = on_node("/srv", &[("conf:/conf:ro", "1"), ("a.yml:/a", "1"), ("data:/data", data)]);
+        let spec = request.services[0].spec.as_mut().unwrap();
+        (spec.mode, spec.replicas) = (v1::ServiceMode::Global.into(), None);
+        request
+    };
+    let fixture = served(global(""));
+    assert_eq!(creates(&fixture), [false, false, true]);
+    assert!(planned(&fixture, global("1")).is_unchanged());
+}
+
+#[test]
+fn a_reader_keeps_the_volume_of_a_writer_that_is_left_out() {
+    let reader = || service_with("backup", "/p", &[("www/up:/up:ro", "1"), ("www/up/a.b:/a:ro", "2"), ("www:/www:ro", "3")]);
+    let mut fixture = served(of(vec![service_with("web", "/p", &[("www/up:/up", "1")]), reader()]));
+    let before = mounts(&fixture, "backup");
+    deploy(&mut fixture, of(vec![reader()]));
+    assert_eq!(mounts(&fixture, "backup"), before);
+}
+
+#[test]
+fn a_bind_is_added_inside_a_kept_volume_only_without_files() {
+    let mut fixture = served(from_laptop(&[("data:/data", "")]));
+    assert_refused(&fixture, on_node("/srv", &[("data:/data", "1"), ("data/a.b:/a", "1")]), "its files cannot be added");
+    deploy(&mut fixture, from_laptop(&[("data:/data", ""), ("data/new:/new", "")]));
+    assert_eq!(mounts(&fixture, "web"), ["/data=shop_dir.data", "/new=shop_dir.data/new"]);
+}
+
+#[test]
+fn a_step_cannot_write_to_a_file_of_which_its_service_gets_a_copy() {
+    let mut services = vec![service_with("step", "/p", &[("a.yml:/a", "1")]), service_with("web", "/p", &[("a.yml:/a:ro", "1")])];
+    assert_eq!(refusals(&planned(&Fixture::new(), of(services.clone()))), [""; 0]);
+    services[0].spec.as_mut().unwrap().labels.insert(rcon_proto::services::PRE_START_LABEL.to_owned(), "web".to_owned());
+    assert_refused(&Fixture::new(), of(services), "`web` would not see what `step` writes");
+}
+
+#[test]
+fn the_creation_of_directories_and_the_origin_alone_replace_no_task_that_has_started() {
+    let asked = || on_node("/srv", &[("data:/data", "")]);
+    for has_started in [false, true] {
+        let mut stored = asked().services.remove(0).spec.unwrap();
+        if let Some(Source::Bind(bind)) = &mut container(&mut stored).mounts[0].source {
+            bind.make_missing = false;
+        }
+        let mut fixture = served(request([stored]));
+        let task = has_started.then(|| start(&mut fixture, "web"));
+        deploy(&mut fixture, asked());
+        assert_eq!(creates(&fixture), [!has_started]);
+        assert!(task.is_none_or(|task| fixture.state.task(task).unwrap().template_id == service(&fixture, "web").template_id));
+        assert!(planned(&fixture, asked()).is_unchanged());
+    }
+}
