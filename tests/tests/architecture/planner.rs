@@ -13,7 +13,8 @@ const LAYERS: &[&[&str]] = &[
     &["first_start", "ingress", "policy", "status"],
     &["spec"],
     &["constraint"],
-    &["cron", "pending_detail", "platform", "protection", "timers"],
+    &["cron", "directories", "pending_detail", "platform", "protection", "timers"],
+    &["sidecars"],
 ];
 
 #[test]

@@ -10,6 +10,7 @@ mod constraint;
 mod counts;
 mod cron;
 mod dependencies;
+pub mod directories;
 mod first_start;
 mod ingress;
 mod orchestrator;

@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod devices;
+mod directories;
 mod finished_work;
 mod harness;
 mod jobs;

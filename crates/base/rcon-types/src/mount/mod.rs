@@ -16,6 +16,9 @@ use thiserror::Error;
 use crate::VolumeName;
 pub use path::{clean_target, is_scratch};
 
+/// On a volume that stands for a relative directory of a stack. A task's missing subpath is created in it, as the source of a bind is.
+pub const DIRECTORY_LABEL: &str = "rcon.directory";
+
 /// Something mounted into a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {

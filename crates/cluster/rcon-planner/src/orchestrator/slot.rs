@@ -8,7 +8,7 @@ use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 
 use super::{Context, Summary, task};
-use crate::{batch::Batch, constraint, outdated, policy::enforces_policy, scheduler::takes_tasks, volumes};
+use crate::{batch::Batch, constraint, directories, outdated, policy::enforces_policy, scheduler::takes_tasks, volumes};
 
 /// A stored task with its id.
 pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);
@@ -218,7 +218,7 @@ impl<'a> SlotPlanner<'a> {
         if context.primaries.have_left(task) || (!task.primary_task_ids.is_empty() && context.is_draining(task) && !has_live_primary()) {
             return true;
         }
-        if volumes::lacks_anonymous_volume(context.state, task) {
+        if volumes::lacks_anonymous_volume(context.state, task) || directories::lacks_late_writes(context.state, task) {
             return true;
         }
         if context.spec.mode().is_global() {

@@ -65,6 +65,18 @@ impl Advice<'_> {
                 }
                 no_node(&format!("volume `{name}` is missing on node {}", self.name(name, *node)), remedy)
             }
+            Obstacle::LeftBehind { name, node } => {
+                let stack = self.state.spec_named(&self.template.service_name).and_then(v1::ServiceSpec::stack).unwrap_or("STACK");
+                let give_up = if self.state.volume_copy(name, *node).is_some() { "forget --from" } else { "rm --force --node" };
+                let node = self.name(name, *node);
+                no_node(
+                    &format!("the last task has written to volume `{name}` on node {node}, which other files have replaced"),
+                    format!(
+                        "return to that data with `rconctl stack rollback {stack}`, or start without it with \
+                         `rconctl volume {give_up} {node} {name}`"
+                    ),
+                )
+            }
             Obstacle::Renamed { name, node } => no_node(
                 &format!("the slot's data is in volume `{name}`, but its mount has another name on node {} now", self.name(name, *node)),
                 format!("give the mount that name, or start empty with `rconctl volume forget {name}`"),

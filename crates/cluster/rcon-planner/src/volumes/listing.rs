@@ -56,7 +56,8 @@ fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
 }
 
 /// What names a node in a command about a volume: its host name where that is unambiguous, or else its id.
-pub(crate) fn node_name(state: &State, volume: &str, node: NodeId) -> String {
+#[must_use]
+pub fn node_name(state: &State, volume: &str, node: NodeId) -> String {
     let name = hostname(state, node).or_else(|| state.volume_copy(volume, node).map(|copy| copy.hostname.as_str())).unwrap_or_default();
     let is_unique = match state.node_by_reference(name) {
         Ok((found, _)) => found == node,

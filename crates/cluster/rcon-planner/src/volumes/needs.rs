@@ -61,6 +61,11 @@ pub(crate) enum Obstacle {
         name: String,
         node: NodeId,
     },
+    /// A deploy has replaced this volume of a relative directory, and the slot's last task has changed it.
+    LeftBehind {
+        name: String,
+        node: NodeId,
+    },
     /// These nodes may have it.
     Unreported {
         name: String,

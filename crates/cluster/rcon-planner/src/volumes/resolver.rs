@@ -46,6 +46,7 @@ impl<'a> Resolver<'a> {
     /// What the next task of a numbered slot needs.
     pub fn needs(&mut self, slot: u64) -> Result<Needs, Obstacle> {
         let (state, template) = (self.state, self.template);
+        self.check_directories(Slot::Number(slot))?;
         let mut needs = Needs::default();
         for volume in mounts::of_slot(state, template, slot, None) {
             let (place, effect) = self.place(slot, &volume)?;
@@ -194,6 +195,11 @@ impl<'a> Resolver<'a> {
         FirstClaim { state, template, slot, volume, name, survey, unreported, tried, must_exist }.place()
     }
 
+    fn check_directories(&self, slot: Slot) -> Result<(), Obstacle> {
+        let left = crate::directories::left_behind(self.state, self.template, slot);
+        left.map_or(Ok(()), |(name, node)| Err(Obstacle::LeftBehind { name: name.to_owned(), node }))
+    }
+
     /// Whether the service forbids creating the volume.
     fn must_exist(&self, volume: &SlotVolume) -> bool {
         let (state, template) = (self.state, self.template);
@@ -204,6 +210,7 @@ impl<'a> Resolver<'a> {
     /// Holds the task of a global service back while no node has a volume that has to exist, or one that it writes to has lost its files.
     pub fn check_global(&self, node: NodeId) -> Result<(), Obstacle> {
         let state = self.state;
+        self.check_directories(Slot::Node(node))?;
         let needs_files = self.template.mode() == v1::ServiceMode::Global;
         for volume in mounts::of_slot(state, self.template, 0, Some(node)) {
             if self.must_exist(&volume) && state.reported_volumes(&volume.name).next().is_none() {

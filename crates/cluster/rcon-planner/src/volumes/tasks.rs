@@ -81,6 +81,7 @@ pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
 /// Whether no task of this template may run in the slot of `old` before that has ended.
 pub(crate) fn excludes(state: &State, old: &v1::Task, template: &v1::Template) -> bool {
     (old.slot == 0 && old.changed_volumes().next().is_some())
+        || (crate::directories::is_swapped(state, old, template) && old.node().is_some_and(|node| !is_down(state, node)))
         || contended_volumes(state, old, template).iter().any(|volume| holds(state, old, volume))
 }
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use rcon_oci::{MountKind, MountSpec};
-use rcon_types::{ContainerId, Mount, MountSource, VolumeName, mount::Propagation, mount::Recursion};
+use rcon_types::{ContainerId, Mount, MountSource, VolumeName, mount::DIRECTORY_LABEL, mount::Propagation, mount::Recursion};
 use tokio::{sync::MutexGuard, time::timeout};
 
 use crate::{
@@ -32,7 +32,7 @@ use crate::{
     root::ContainerRoot,
     rootfs::RootFs,
     store::Change,
-    volume::{Baseline, Driver, Subpath, Volume, copy_content, has_files, is_empty, staging},
+    volume::{Baseline, Driver, Subpath, Volume, copy_content, has_files, is_empty, staging, uses},
 };
 
 /// The mounts of a container that is being created. Its volumes are held from now on.
@@ -335,6 +335,10 @@ impl Filling {
         }
         let volumes = &self.volumes.paths;
         volumes.check_image(&self.name)?;
+        // Once a task has started on it, an empty volume is one that its service has emptied.
+        if self.seed.is_some() && !uses::read(&volumes.dir(&self.name)).is_empty() {
+            return Ok(());
+        }
         let data = volumes.data(&self.name);
         if !self.subpath.is_empty() {
             return match Subpath::open(&data, &self.subpath) {
@@ -431,6 +435,9 @@ pub(super) fn runtime_mounts(
                 let data = volumes.paths.data(name);
                 let is_own = |volume: Arc<Volume>| matches!(Driver::of(&volume.record), Ok(Driver::Directory));
                 let remap = remap.filter(|_| volumes.table.get(name).is_some_and(is_own));
+                if volumes.table.get(name).is_some_and(|volume| volume.record.labels.contains_key(DIRECTORY_LABEL)) {
+                    Subpath::make_missing(&data, subpath)?;
+                }
                 let is_whole = subpath.is_empty() && remap.is_none();
                 let source = if is_whole { data } else { bind_subpath(&data, subpath, &paths.subpaths().join(number.to_string()), remap)? };
                 MountKind::Bind { source, propagation: Propagation::default(), recursion: Recursion::default() }

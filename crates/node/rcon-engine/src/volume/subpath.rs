@@ -9,7 +9,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{FileType, Mode, OFlags, ResolveFlags, fstat, open, openat2},
+    fs::{FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, open, openat2},
     io::Errno,
 };
 
@@ -50,6 +50,18 @@ impl Subpath {
         Ok(Self { handle, is_directory })
     }
 
+    /// Creates the directories of `subpath` that the volume lacks.
+    pub(crate) fn make_missing(data: &Path, subpath: &str) -> Result<(), EngineError> {
+        let mut above = String::new();
+        for name in subpath.split('/').filter(|name| !name.is_empty()) {
+            match mkdirat(&Self::open(data, &above)?.handle, name, Mode::from_raw_mode(0o755)) {
+                Ok(()) | Err(Errno::EXIST) => above.extend([name, "/"]),
+                Err(error) => return Err(EngineError::io("create", subpath)(error.into())),
+            }
+        }
+        Ok(())
+    }
+
     /// A path to it, valid in this process for as long as the value lives.
     pub(crate) fn path(&self) -> PathBuf {
         PathBuf::from(format!("/proc/self/fd/{}", self.handle.as_raw_fd()))
@@ -75,6 +87,18 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn missing_directories_are_created_only_inside_the_volume() {
+        let (volume, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::write(volume.path().join("file"), "").unwrap();
+        symlink(outside.path(), volume.path().join("link")).unwrap();
+        for subpath in ["", "file", "a/b", "a/b"] {
+            Subpath::make_missing(volume.path(), subpath).unwrap();
+        }
+        assert!(volume.path().join("a/b").is_dir() && volume.path().join("file").is_file());
+        assert!(Subpath::make_missing(volume.path(), "link/a").is_err() && !outside.path().join("a").exists());
+    }
 
     #[test]
     fn files_and_directories_are_found_but_nothing_outside_the_volume() {

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream::BoxStream};
-use rcon_engine::{
-    ContainerState, EngineError, Exit, Health, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal,
-};
+use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal};
 use rcon_netplan::PublishedPort;
 use rcon_networking::{
     attachments::{Reach, Requested},

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_engine::volume_labels::{GLOBAL_SLOT, SEED_DIGEST, SEED_IMAGE, SERVICE, SLOT, SUBPATH, TARGET, WAS_ANONYMOUS};
 use rcon_proto::v1::{self, mount::Source};
-use rcon_types::{ContainerId, Failure, TaskId, mount::clean_target};
+use rcon_types::{ContainerId, Failure, TaskId, mount::DIRECTORY_LABEL, mount::clean_target};
 
 use super::Volumes;
 use crate::SERVICE_NAME_LABEL;
@@ -46,10 +46,21 @@ impl Volumes {
             // Otherwise the slot would claim a volume that its node has not reported.
             self.inventory.publish().await;
         }
+        if self.has_ended_with_directory(task) {
+            // The slot's next task must not get another volume for a directory that this one has changed.
+            self.inventory.publish().await;
+        }
         let listed = found.into_iter();
         Ok(listed
             .map(|volume| v1::AnonymousVolume { name: volume.name.to_string(), target: volume.target, is_changed: volume.is_kept })
             .collect())
+    }
+
+    fn has_ended_with_directory(&self, task: TaskId) -> bool {
+        let Ok(record) = self.engine.inspect(ContainerId::of_task(task)) else { return false };
+        let written = record.mounts.iter().filter(|point| !point.read_only).filter_map(|point| point.volume());
+        let mut volumes = written.filter_map(|name| self.engine.volume(name.as_str()).ok());
+        record.state != rcon_engine::ContainerState::Running && volumes.any(|volume| volume.record.labels.contains_key(DIRECTORY_LABEL))
     }
 
     /// By target: the newest volume that a global service has kept on this host, unless a deploy has brought other files for it since.

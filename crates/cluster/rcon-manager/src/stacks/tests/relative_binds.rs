@@ -1,3 +1,5 @@
+//! What a deploy mounts in place of a relative bind.
+
 use rcon_proto::{convert::id_bytes, seeds, v1::mount::Source};
 
 use super::*;
