@@ -80,7 +80,7 @@ fn an_export_names_the_copies_of_other_slots_unless_its_node_was_chosen() {
     let (h1, archive) = (cluster.rconctl("h1"), lab_file(&cluster, "data.tar"));
     create_on_h2(&cluster, "");
     create(h1, "other", "--constraint node.hostname==h1 --env OTHER=1");
-    h1.wait_for_task_error("other", "volume forget");
+    h1.wait_for_task_error("other", "volume `data` is on node h2");
     h1.line("volume forget -f --service other data").unwrap();
     eventually("it has written", || h1.line("service exec other.1 test -s /data/starts"));
     says(h1, &format!("volume export -o {archive} data"), true, "volume `data` of db.1 is on node h2");
