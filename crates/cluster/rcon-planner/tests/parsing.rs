@@ -5,9 +5,12 @@ use time::{OffsetDateTime, macros::datetime};
 
 use crate::harness::specs::*;
 
+fn milliseconds(time: OffsetDateTime) -> u64 {
+    u64::try_from(time.unix_timestamp()).unwrap() * 1_000
+}
+
 #[test]
 fn a_schedule_finds_its_next_time() {
-    let milliseconds = |time: OffsetDateTime| u64::try_from(time.unix_timestamp()).unwrap() * 1_000;
     let monday = milliseconds(datetime!(2024-01-01 10:30 UTC));
     for (text, expected) in [
         ("* * * * *", datetime!(2024-01-01 10:31 UTC)),
