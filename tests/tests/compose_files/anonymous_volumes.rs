@@ -57,9 +57,16 @@ fn what_a_task_has_written_survives_an_update_and_a_reboot_and_nothing_else_does
         id
     });
     let look = "ls /db/data; cat /db/data/version; ls /var/cache/db";
-    let rebooted: Vec<String> =
+    let mut rebooted: Vec<String> =
         services.iter().zip(&updated).map(|((name, .., found), previous)| expect(h1, (*name, "h1"), previous, look, found)).collect();
     assert_eq!(h1.line("run --rm --network none -v whole:/v:ro localhost/db:1 cat /v/data/rows").unwrap().trim(), "row");
+
+    let named = "service update --detach --no-resolve-image --mount-add src=named,dst=/db/data changed";
+    let refusal = format!("{:#}", h1.line(named).unwrap_err());
+    let kept = refusal.split("volume clone ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap_or_else(|| panic!("{refusal}"));
+    h1.line(&format!("volume clone {kept} named")).unwrap();
+    h1.line(named).unwrap();
+    rebooted[1] = expect(h1, ("changed", "h1"), &rebooted[1], look, "rows version 1");
 
     h1.line("service exec unchanged.1 sh -c 'echo row >/db/data/rows; sync'").unwrap();
     cluster.lab.off("h1").unwrap();

@@ -143,5 +143,15 @@ fn the_pull_policy_says_when_an_image_is_looked_up() {
 fn a_data_container_may_complete_unless_it_has_a_restart_key() {
     let files = compose("services: {data: {image: a}, db: {image: a, restart: always}, app: {image: a, volumes_from: ['data:ro', db]}}");
     let conditions = ["data", "db", "app"].map(|key| files.spec(key).task.unwrap().restart.unwrap().condition());
-    assert_eq!(conditions, [v1::RestartCondition::OnFailure, v1::RestartCondition::Any, v1::RestartCondition::Any]);
+    assert_eq!(conditions, [v1::RestartCondition::OnFailure, v1::RestartCondition::Any, v1::RestartCondition::OnFailure]);
+}
+
+#[test]
+fn a_service_without_a_restart_key_may_finish_only_in_a_file_for_compose() {
+    let condition = |init: &str, db: &str| {
+        let files = compose(&format!("services: {{init: {{image: a{init}}}, db: {{image: a{db}}}}}"));
+        files.spec("init").task.unwrap().restart.unwrap().condition()
+    };
+    assert_eq!(condition("", ", restart: always"), v1::RestartCondition::OnFailure);
+    assert_eq!([condition("", ""), condition(", deploy: {replicas: 1}", ", restart: always")], [v1::RestartCondition::Any; 2]);
 }

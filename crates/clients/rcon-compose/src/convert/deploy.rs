@@ -1,5 +1,7 @@
 //! `deploy`, and the older keys `scale`, `restart` and `platform`.
 
+use std::collections::BTreeSet;
+
 use rcon_proto::{
     routes::{self, MAX_SERVICE_ROUTES},
     v1::{self, FailureAction, RestartCondition, ServiceMode, UpdateOrder},
@@ -7,6 +9,7 @@ use rcon_proto::{
 use rcon_rules::service::words;
 
 use super::field::Field;
+use crate::node::Node;
 
 /// A service whose completion is awaited is a job, unless it has a mode: otherwise it would be restarted when it completes.
 pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
@@ -50,6 +53,13 @@ pub fn default_restart(service: Field<'_>, condition: RestartCondition, spec: &m
     if service.peek("restart").is_none() && service.get("deploy").peek("restart_policy").is_none() {
         spec.task.get_or_insert_default().restart.get_or_insert_default().set_condition(condition);
     }
+}
+
+/// The keys of the services that may exit with 0. Without `restart`, Compose restarts nothing and Swarm everything, so the files decide:
+/// `restart` and `volumes_from` are keys of Compose, and `deploy` is Swarm's.
+pub fn may_finish(services: &Node) -> BTreeSet<&str> {
+    let is_for_compose = services.entries().any(|(_, service)| service.get("restart").or_else(|| service.get("volumes_from")).is_some());
+    services.entries().filter(|(_, service)| is_for_compose && service.get("deploy").is_none()).map(|(key, _)| key.as_str()).collect()
 }
 
 /// Whether the files name a `failure_action` that rules out a rollback. The specification cannot tell that from its default.

@@ -86,8 +86,8 @@ impl Project {
         let awaited = entries.filter(|(_, entry)| entry.text_of("condition") == "service_completed_successfully").map(|(name, _)| name);
         let (used, build_secrets, budget) = Default::default();
         let started = services.node().map(jobs::started).unwrap_or_default();
-        let (awaited, donors) = (awaited.collect(), services.node().map(sidecars::donors).unwrap_or_default());
-        let mut converter = Converter { host, name, root, awaited, donors, started, used, building, build_secrets, budget };
+        let (awaited, finishing) = (awaited.collect(), services.node().map(deploy::may_finish).unwrap_or_default());
+        let mut converter = Converter { host, name, root, awaited, finishing, started, used, building, build_secrets, budget };
         let services = services.entries().map(|(key, service)| converter.service(key, service, levels.get(key).copied().unwrap_or(0)));
         let mut services: Services = services.map(|service| (service.spec.name.clone(), service)).collect();
         converter.add_link_aliases(&mut services);
@@ -117,8 +117,8 @@ struct Converter<'a> {
     root: Field<'a>,
     /// The services whose completion another one waits for.
     awaited: BTreeSet<&'a str>,
-    /// The services that a `volumes_from` names.
-    donors: BTreeSet<&'a str>,
+    /// The services that are not restarted after an exit with 0, unless they ask for it.
+    finishing: BTreeSet<&'a str>,
     /// The services and jobs that a deploy starts or schedules.
     started: BTreeSet<&'a str>,
     /// The top-level section and the key of each object that a service uses.
@@ -156,8 +156,7 @@ impl<'a> Converter<'a> {
         spec.required_volumes = mounts::external_volumes(&spec);
         self.dependencies(service, &mut spec);
         deploy::apply(service, self.awaited.contains(key) || jobs::is_job(service), &mut spec);
-        // A data container exits at once, and each of its restarts would replace its sidecars.
-        if self.donors.contains(key) {
+        if self.finishing.contains(key) && !spec.mode().is_job() {
             deploy::default_restart(service, RestartCondition::OnFailure, &mut spec);
         }
         jobs::apply(service, self.started.contains(key), &mut spec);

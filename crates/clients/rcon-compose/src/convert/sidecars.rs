@@ -9,7 +9,7 @@ use rcon_proto::{
 };
 
 use super::{Converter, Services, field::Field, mounts};
-use crate::{Problem, limits::Budget, node::Node};
+use crate::{Problem, limits::Budget};
 
 impl Converter<'_> {
     /// Gives the service in `service:KEY` its name in the cluster, and leaves other values as they are.
@@ -25,12 +25,6 @@ impl Converter<'_> {
         };
         container.volumes_from = service.get("volumes_from").items().filter_map(|item| item.parse("SERVICE[:ro|rw]", reference)).collect();
     }
-}
-
-/// The keys of the services that a `volumes_from` names.
-pub fn donors(services: &Node) -> BTreeSet<&str> {
-    let references = services.entries().flat_map(|(_, service)| service.items_of("volumes_from"));
-    references.filter_map(|reference| reference.text()?.split(':').next()).collect()
 }
 
 /// Gives each service the named volumes and binds of its `volumes_from`, so that it claims them too. Its own mounts win, then later entries.

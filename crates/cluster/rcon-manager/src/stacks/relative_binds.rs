@@ -17,6 +17,7 @@ use rcon_proto::{
     convert::id_bytes,
     seeds,
     services::STACK_LABEL,
+    sidecars,
     v1::{self, mount::Source},
     volumes::MAY_BE_EMPTY_LABEL,
 };
@@ -126,6 +127,11 @@ impl<'a> RelativeBinds<'a> {
                 Some((inside, place)) => (inside, place.clone()?),
                 None => (Path::new(""), self.place_of_other(bind)?),
             };
+            if place.volume().is_some_and(|volume| volume.name.is_empty()) && self.is_inherited(bind) {
+                let container = spec.task.get_or_insert_default().container.get_or_insert_default();
+                container.mounts.retain(|mount| mount.target != bind.mount.target);
+                continue;
+            }
             self.check_swap(bind, &place, inside)?;
             self.check_added(bind, &place, inside)?;
             notes.warnings.extend(self.unused_files(bind, &place));
@@ -142,6 +148,17 @@ impl<'a> RelativeBinds<'a> {
         }
         spec.task.iter_mut().for_each(|task| task.seeds.sort_by(|a, b| a.target.cmp(&b.target)));
         Ok(notes)
+    }
+
+    /// Whether `volumes_from` gives the service this mount of its primary, and with it the primary's copy of the files.
+    fn is_inherited(&self, bind: Bind<'a>) -> bool {
+        let mut references = bind.spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.volumes_from);
+        references.any(|reference| {
+            self.binds.iter().filter(|other| sidecars::primary(reference) == Some(&other.spec.name)).any(|other| {
+                let read_only = other.mount.read_only || reference.ends_with(":ro");
+                (other.source(), &other.mount.target, read_only) == (bind.source(), &bind.mount.target, bind.mount.read_only)
+            })
+        })
     }
 
     /// `known` are the stack's volumes for directories.

@@ -64,7 +64,9 @@ fn restarted_after_success(slot: &[v1::TaskView]) -> Option<v1::TaskProblem> {
     (has_completed && !is_well(newest.task.as_ref()?)).then(|| v1::TaskProblem {
         task: printable(&previous.name),
         error: "its command exited with code 0, and is started again".to_owned(),
-        hint: "a service's command must keep running in the foreground; if it is meant to finish, use the mode `replicated-job`".to_owned(),
+        hint: "a service's command must keep running in the foreground; if it is meant to finish, give it `restart: on-failure`, \
+               or use the mode `replicated-job`"
+            .to_owned(),
     })
 }
 

@@ -12,6 +12,8 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
+use super::node_name;
+
 /// With the value `true` on a service: it is meant to write to the volumes of a service that it resembles.
 const SHARES_VOLUMES_LABEL: &str = "rcon.shares-volumes";
 
@@ -33,6 +35,7 @@ pub fn check_names(before: &State, after: &State, spec: &v1::ServiceSpec, deploy
     let known: BTreeSet<String> = before.spec_named(&spec.name).into_iter().flat_map(sources).map(|old| old.name).collect();
     let is_deployed = |name: &str| name == spec.name || deployed.is_some_and(|names| names.contains(name));
     for own in sources(spec).filter(|own| !known.contains(&own.name)) {
+        check_hidden_data(before, spec, &own)?;
         // Only a directory has a copy. Any number of services may bind a socket or a file.
         if is_path(&own.name) && before.volume_copies(&own.name.replace("{{.Task.Slot}}", "1")).next().is_none() {
             continue;
@@ -56,6 +59,23 @@ pub fn check_names(before: &State, after: &State, spec: &v1::ServiceSpec, deploy
         others.iter().find(is_predecessor).filter(|_| !shares).map_or(Ok(()), |(other, _)| Err(second_writer(&own.name, spec, other)))?;
     }
     Ok(())
+}
+
+/// Refuses a new, empty volume at the path where a slot of the service has data in an anonymous one.
+fn check_hidden_data(state: &State, spec: &v1::ServiceSpec, own: &Source<'_>) -> Result<(), Failure> {
+    let is_new = !is_path(&own.name) && !own.name.contains("{{") && state.reported_volumes(&own.name).next().is_none();
+    let is_mounted =
+        state.spec_named(&spec.name).and_then(|old| old.task.as_ref()).is_some_and(|old| !old.has_other_mount_at(&own.mount.target));
+    let mut claims = state.claims_of_service(&spec.name).filter(|claim| is_new && is_mounted && claim.target == own.mount.target);
+    let Some((kept, node)) = claims.find_map(|claim| Some((&claim.name, claim.node()?))) else { return Ok(()) };
+    let (service, name, target, node) =
+        (&spec.name, own.name.escape_debug(), own.mount.target.escape_debug(), node_name(state, kept, node));
+    let message =
+        format!("service `{service}` has data at `{target}` in an anonymous volume, which the new, empty volume `{name}` would hide");
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!(
+        "run `rconctl service scale {service}=0`, and on node {node} `rconctl volume clone {kept} {name}`; or to start empty, \
+         `rconctl volume create {name}`"
+    )))
 }
 
 /// Whether a service of the stack uses the volume, or has used it.

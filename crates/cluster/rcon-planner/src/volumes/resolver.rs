@@ -17,7 +17,7 @@ use super::{
     survey::Survey,
     tasks,
 };
-use crate::constraint;
+use crate::{constraint, sidecars::Primaries};
 
 /// Works out the needs of the slots of one template. It remembers what all of them share, and so serves for one state only.
 pub(crate) struct Resolver<'a> {
@@ -62,7 +62,21 @@ impl<'a> Resolver<'a> {
             self.check_earlier_tasks(slot, &needs)?;
         }
         self.add_other_binds(slot, &mut needs)?;
+        if !needs.is_bound() {
+            needs.volumes.extend(self.data_of_sidecars(slot));
+        }
         self.check_choices(&needs).map(|()| needs)
+    }
+
+    /// A primary stays with the data of its sidecars, which cannot run without it.
+    fn data_of_sidecars(&self, slot: u64) -> Option<Need> {
+        let (state, primary) = (self.state, &self.template.service_name);
+        state.sidecars_of(primary).filter_map(|(_, service)| service.spec.as_ref()).find_map(|spec| {
+            let sidecar = mounts::current_template(state, &spec.name)?;
+            let mut slots = Primaries::new(state).paired_slots(primary, slot, spec);
+            let (name, node) = slots.find_map(|slot| tasks::binding_volume(state, sidecar, slot))?;
+            Some(Need { name, place: Place::Claimed(node), effect: Effect::Nobody })
+        })
     }
 
     /// A bind that ties nothing still needs a node that has its path.

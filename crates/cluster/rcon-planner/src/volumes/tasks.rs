@@ -33,6 +33,11 @@ pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1
 
 /// The node that the local volumes of a numbered slot are on.
 pub(crate) fn bound_node(state: &State, template: &v1::Template, slot: u64) -> Option<NodeId> {
+    binding_volume(state, template, slot).map(|(_, node)| node)
+}
+
+/// The first volume that ties a numbered slot, and its node.
+pub(super) fn binding_volume(state: &State, template: &v1::Template, slot: u64) -> Option<(String, NodeId)> {
     let node_of = |volume: &SlotVolume| match volume.claim(state, &template.service_name, slot) {
         Some(claim) => claim.node().filter(|node| state.volume_copy(&claim.name, *node).is_some_and(|copy| !copy.external)),
         None if is_path(&volume.name) && volume.writable => {
@@ -42,7 +47,7 @@ pub(crate) fn bound_node(state: &State, template: &v1::Template, slot: u64) -> O
         }
         None => None,
     };
-    mounts::of_slot(state, template, slot, None).iter().find_map(node_of)
+    mounts::of_slot(state, template, slot, None).iter().find_map(|volume| Some((volume.name.clone(), node_of(volume)?)))
 }
 
 /// Whether an assigned task lacks an anonymous volume of its slot.

@@ -90,6 +90,7 @@ impl Baseline {
         walk(data, &mut |entry| {
             let &Entry { parent, name, path, stat } = entry;
             let shape = match FileType::from_raw_mode(stat.st_mode) {
+                _ if is_cache(entry) => return Ok(()),
                 FileType::Symlink => readlinkat(parent, name, Vec::new())?.into_bytes(),
                 _ if !is_file(entry) => return Ok(()),
                 _ if stat.st_size == 0 => {
@@ -126,7 +127,13 @@ fn content(data: &Path, stamp: &Stamp) -> Result<u64, EngineError> {
 }
 
 fn is_file(entry: &Entry<'_>) -> bool {
-    FileType::from_raw_mode(entry.stat.st_mode) == FileType::RegularFile && !entry.name.to_str().is_ok_and(is_runtime_file)
+    let is_regular = FileType::from_raw_mode(entry.stat.st_mode) == FileType::RegularFile;
+    is_regular && !is_cache(entry) && !entry.name.to_str().is_ok_and(is_runtime_file)
+}
+
+/// Build tools write to `node_modules/.cache`, which must not keep the packages of an earlier image.
+fn is_cache(entry: &Entry<'_>) -> bool {
+    entry.path.starts_with(".cache")
 }
 
 /// The same in all versions.
@@ -168,6 +175,7 @@ mod tests {
             ("ln -sfn elsewhere link", false),
             ("echo text >config", false),
             ("touch config", true),
+            ("mkdir .cache; echo text >.cache/build; ln -s build .cache/last", true),
             ("chmod -R go= .; cat sub/rows >../copy", true),
             ("mkdir -p new/deep; mkfifo pipe; echo 1 >sub/db.pid; touch gone; rm gone", true),
             ("cd ..; cp -a _data copy; rm -r _data; mv copy _data", true),

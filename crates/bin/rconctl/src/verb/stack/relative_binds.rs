@@ -39,8 +39,12 @@ impl RelativeBinds {
         if let Some(socket) = agent.socket().filter(|_| !paths.is_empty()) {
             request.is_on_node = is_daemon_here(socket).await;
         }
+        let mounts = request.services.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::binds);
+        let written: BTreeSet<&Path> = mounts.filter(|(mount, _)| !mount.read_only).map(|(_, bind)| Path::new(&bind.source)).collect();
         for (name, path) in paths.iter().filter(|_| !request.is_on_node) {
-            let tree = Tree::list(path, paths.values().map(PathBuf::as_path)).map_err(|error| unreadable(path, &error))?;
+            // In a written directory, a task may yet create what another binds. The node creates what is missing when that one starts.
+            let inner = paths.values().map(PathBuf::as_path).filter(|_| !written.contains(path.as_path()));
+            let tree = Tree::list(path, inner).map_err(|error| unreadable(path, &error))?;
             binds.0.insert(name.clone(), Source { path: path.clone(), tree, digest: String::new() });
         }
         for source in binds.0.values_mut() {

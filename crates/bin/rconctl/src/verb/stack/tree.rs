@@ -37,7 +37,8 @@ struct Entry {
 }
 
 impl Tree {
-    /// Lists it without reading any file, so that one that is too large fails at once. `sources` are those of all relative binds.
+    /// Lists it without reading any file, so that one that is too large fails at once. It gets a directory for each of `sources` that is
+    /// missing in it.
     pub fn list<'a>(source: &Path, sources: impl Iterator<Item = &'a Path>) -> io::Result<Self> {
         let is_missing = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);
         let mut tree = Self::default();

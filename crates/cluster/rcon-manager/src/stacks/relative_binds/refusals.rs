@@ -6,7 +6,6 @@ use rcon_planner::volumes::node_name;
 use rcon_proto::{
     binds::tracked_path,
     services::PRE_START_LABEL,
-    sidecars,
     v1::{self, mount::Source},
 };
 use rcon_rules::text::printable;
@@ -92,13 +91,9 @@ impl<'a> RelativeBinds<'a> {
         ))
     }
 
-    /// Refuses a writable file of which a service would get another copy than its `pre_start` step or its `volumes_from` sidecar.
+    /// Refuses a writable file of which a service would get another copy than its `pre_start` step.
     pub(super) fn check_unshared(&self, bind: Bind<'a>) -> Result<(), Failure> {
-        let follows = |spec: &v1::ServiceSpec, name: &str| {
-            let mut inherited = spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.volumes_from);
-            spec.labels.get(PRE_START_LABEL).is_some_and(|owner| owner == name)
-                || inherited.any(|reference| sidecars::primary(reference) == Some(name))
-        };
+        let follows = |spec: &v1::ServiceSpec, name: &str| spec.labels.get(PRE_START_LABEL).is_some_and(|owner| owner == name);
         let mut others = self.binds.iter().filter(|other| !bind.mount.read_only && other.source() == bind.source());
         let Some(other) = others.find(|other| follows(other.spec, &bind.spec.name) || follows(bind.spec, &other.spec.name)) else {
             return Ok(());

@@ -193,3 +193,11 @@ fn the_creation_of_directories_and_the_origin_alone_replace_no_task_that_has_sta
         assert!(planned(&fixture, asked()).is_unchanged());
     }
 }
+
+#[test]
+fn a_sidecar_inherits_the_copy_of_a_file_from_its_primary() {
+    let mut services = ["backup", "web"].map(|name| service_with(name, "/p", &[("a.yml:/a", "1")]));
+    container(services[0].spec.as_mut().unwrap()).volumes_from = vec!["service:web".to_owned()];
+    let fixture = served(v1::DeployRequest { services: services.into(), ..request([]) });
+    assert_eq!((mounts(&fixture, "backup"), mounts(&fixture, "web")), (vec![], vec!["/a=file+1".to_owned()]));
+}
