@@ -42,6 +42,22 @@ impl<'a> Primaries<'a> {
         (first..=sidecar.replicas()).step_by(step as usize)
     }
 
+    /// A numbered slot, those of its primaries, and those of its and their sidecars, by the names of their services.
+    pub fn slots_beside(&self, service: &'a str, number: u64) -> BTreeSet<(&'a str, u64)> {
+        let primaries = self.state.spec_named(service).into_iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::primaries);
+        let paired = |name: &'a str| match self.slot(name, Slot::Number(number))? {
+            (_, Slot::Number(number)) => Some((name, number)),
+            (_, Slot::Node(_)) => None,
+        };
+        let mut slots: BTreeSet<(&str, u64)> = primaries.filter_map(paired).chain([(service, number)]).collect();
+        for (primary, number) in slots.clone() {
+            for spec in of_primary(self.state, primary).filter_map(|(_, sidecar)| sidecar.spec.as_ref()) {
+                slots.extend(self.paired_slots(primary, number, spec).map(|slot| (spec.name.as_str(), slot)));
+            }
+        }
+        slots
+    }
+
     /// The current task of each primary, for a slot with this template. The error names a primary that has none.
     pub fn tasks<'t>(&self, template: &'t v1::Template, slot: Slot) -> Result<Vec<(TaskId, &'a v1::Task)>, &'t str> {
         of(template).map(|name| self.current(name, slot, shares_namespace(template, name)).ok_or(name)).collect()

@@ -154,6 +154,20 @@ fn a_primary_waits_with_the_data_of_its_sidecar_during_a_drain() {
 }
 
 #[test]
+fn a_move_takes_the_volumes_of_all_sidecars_and_their_primary_follows() {
+    let other = client(1).named("other").named_volume("keys", "");
+    let mut cluster = deployed(2, [vpn(1), client(1).volume(""), other]);
+    let mut moved = cluster.begin_move("data", 2).unwrap();
+    assert_eq!(moved.volumes.len(), 2);
+    cluster.run(30);
+    cluster.copy(&mut moved, 2);
+    cluster.end_move(&moved, true).unwrap();
+    cluster.run(60);
+    assert_eq!((paired_slots(&cluster), cluster.placement()), (vec![1], "1:h2".to_owned()));
+    assert!(tasks_of(&cluster, "other").iter().any(|task| task.is_serving()));
+}
+
+#[test]
 fn a_primary_that_only_waits_for_its_port_does_not_hold_its_sidecar_back() {
     let mut cluster = deployed(1, [vpn(1).image("unhealthy"), after_vpn(client(1))]);
     assert_eq!(cluster.placement(), "");

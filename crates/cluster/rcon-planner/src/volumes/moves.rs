@@ -25,7 +25,7 @@ use super::{
     move_source::{node_of_original, source},
     tasks::is_down,
 };
-use crate::scheduler::Room;
+use crate::{scheduler::Room, sidecars::Primaries};
 
 /// The most attempts that the record of a destination remembers.
 const REMEMBERED_ATTEMPTS: usize = 16;
@@ -180,11 +180,13 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
     Ok(Decision { edit: v1::EditVolumes { copies: cancelled, ..v1::EditVolumes::default() }, answer })
 }
 
-/// A copy, and the local copies on its node that cannot be parted from it because a slot uses both. It is the first.
+/// A copy, and the local copies on its node that cannot be parted from it because a slot and its sidecars use both. It is the
+/// first.
 pub(super) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
-    let (mut copies, mut visited) = (vec![copy], 0);
+    let (mut copies, mut visited, primaries) = (vec![copy], 0, Primaries::new(state));
     while let Some(copy) = copies.get(visited).copied() {
-        let claims = state.claims_on(&copy.name, Some(node)).flat_map(|claim| state.claims_of_slot(&claim.service, claim.slot));
+        let slots = state.claims_on(&copy.name, Some(node)).flat_map(|claim| primaries.slots_beside(&claim.service, claim.slot));
+        let claims = slots.flat_map(|(service, slot)| state.claims_of_slot(service, slot));
         for other in claims.filter(|claim| claim.node() == Some(node)).filter_map(|claim| state.volume_copy(&claim.name, node)) {
             // A directory that no slot binds any more is not in the way of a move.
             let is_bound = || state.claims_on(&other.name, Some(node)).any(|claim| mounting_template(state, claim).is_some());
