@@ -32,6 +32,7 @@ struct Source<'a> {
 /// # Errors
 /// When the service would get data that is not meant for it.
 pub fn check_names(before: &State, after: &State, spec: &v1::ServiceSpec, deployed: Option<&BTreeSet<String>>) -> Result<(), Failure> {
+    check_abandoned_data(before, after, spec)?;
     let known: BTreeSet<String> = before.spec_named(&spec.name).into_iter().flat_map(sources).map(|old| old.name).collect();
     let is_deployed = |name: &str| name == spec.name || deployed.is_some_and(|names| names.contains(name));
     for own in sources(spec).filter(|own| !known.contains(&own.name)) {
@@ -59,6 +60,20 @@ pub fn check_names(before: &State, after: &State, spec: &v1::ServiceSpec, deploy
         others.iter().find(is_predecessor).filter(|_| !shares).map_or(Ok(()), |(other, _)| Err(second_writer(&own.name, spec, other)))?;
     }
     Ok(())
+}
+
+/// Refuses a new service that takes the place of one with its program and with data in an anonymous volume, which belongs to that name.
+fn check_abandoned_data(before: &State, after: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let Some(stack) = stack(spec).filter(|_| before.spec_named(&spec.name).is_none()) else { return Ok(()) };
+    let removed = before.services_of_stack(stack).into_values().filter_map(|(_, service)| service.spec.as_ref());
+    let removed = removed.filter(|old| after.service_named(&old.name).is_none_or(|left| left.is_retiring) && program(old) == program(spec));
+    let mut claims = removed.flat_map(|old| before.claims_of_service(&old.name));
+    let is_mounted = |target: &str| spec.task.iter().any(|task| task.has_other_mount_at(target));
+    let Some(claim) = claims.find(|claim| !claim.target.is_empty() && !is_mounted(&claim.target)) else { return Ok(()) };
+    let (name, old, target) = (&spec.name, &claim.service, claim.target.escape_debug());
+    let message = format!("service `{name}` would start without the data that `{old}` has at `{target}` in an anonymous volume");
+    let hint = format!("first deploy `{old}` with a named volume at that path; or to start empty, run `rconctl service rm {old}`");
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
 }
 
 /// Refuses a new, empty volume at the path where a slot of the service has data in an anonymous one.
