@@ -61,6 +61,9 @@ fn what_a_task_has_written_survives_an_update_and_a_reboot_and_nothing_else_does
         services.iter().zip(&updated).map(|((name, .., found), previous)| expect(h1, (*name, "h1"), previous, look, found)).collect();
     assert_eq!(h1.line("run --rm --network none -v whole:/v:ro localhost/db:1 cat /v/data/rows").unwrap().trim(), "row");
 
+    h1.line(&format!("service create --name absent {FLAGS} --mount src=var,dst=/var {sleep}")).unwrap();
+    expect(h1, ("absent", "h1"), "", "touch /var/cache/db/page", "");
+
     let named = "service update --detach --no-resolve-image --mount-add src=named,dst=/db/data changed";
     let refusal = format!("{:#}", h1.line(named).unwrap_err());
     let kept = refusal.split("volume clone ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap_or_else(|| panic!("{refusal}"));

@@ -88,6 +88,8 @@ pub(crate) struct MountPlan {
     pub(crate) fill: Vec<String>,
     /// By target: the image whose only layer it takes instead.
     pub(crate) seeds: BTreeMap<String, String>,
+    /// The image's volumes that are directories of a named volume. They are not mounted, but created and filled.
+    pub(crate) covered: Vec<MountPoint>,
 }
 
 impl MountWishes<'_> {
@@ -120,10 +122,20 @@ impl MountWishes<'_> {
             // Docker mounts a relative path below the root. One with a colon is a mistyped `-v`, whose data would be in an anonymous volume.
             let path = if declared.starts_with('/') || declared.contains(':') { declared.clone() } else { format!("/{declared}") };
             let target = clean_target(&path).map_err(|error: MountError| invalid(format!("the image's volume: {error}")))?;
-            let nearest = points.keys().rfind(|above| Path::new(&target).starts_with(above));
-            if !nearest.is_some_and(|above| *above == target || covering.contains(above)) {
-                let source = plan.volume(&target, VolumeMount::default(), &mut fresh_name)?;
-                points.insert(target.clone(), MountPoint { target, read_only: false, source, api_socket: None, covered_run_dir: None });
+            let nearest = points.values().rev().find_map(|above| Some((above, Path::new(&target).strip_prefix(&above.target).ok()?)));
+            match nearest {
+                Some((above, _)) if above.target == target => {}
+                Some((above @ MountPoint { source: MountPointSource::Volume { name, subpath }, .. }, inside))
+                    if covering.contains(&above.target) =>
+                {
+                    let subpath = Path::new(subpath).join(inside).to_string_lossy().into_owned();
+                    let source = MountPointSource::Volume { name: name.clone(), subpath };
+                    plan.covered.push(MountPoint { target: target.clone(), source, ..above.clone() });
+                }
+                _ => {
+                    let source = plan.volume(&target, VolumeMount::default(), &mut fresh_name)?;
+                    points.insert(target.clone(), MountPoint { target, read_only: false, source, api_socket: None, covered_run_dir: None });
+                }
             }
         }
         plan.points = points.into_values().collect();
@@ -215,7 +227,7 @@ mod tests {
             }
             let wishes = MountWishes { asked: mounts, inherited: Vec::new(), image_volumes: &["/db/a/rows".to_owned()], is_task: true };
             let plan = wishes.plan(|| Ok("anonymous".parse().unwrap())).unwrap();
-            assert_eq!(!plan.anonymous.is_empty(), expected, "{asked:?} {label:?}");
+            assert_eq!((!plan.anonymous.is_empty(), plan.covered.is_empty()), (expected, expected), "{asked:?} {label:?}");
             assert!(plan.named.iter().all(|volume| volume.labels.is_empty()));
         }
     }

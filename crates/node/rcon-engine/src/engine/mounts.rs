@@ -45,6 +45,8 @@ pub(super) struct Claimed {
     fill: Vec<String>,
     /// By target: the image whose only layer it takes instead.
     seeds: BTreeMap<String, String>,
+    /// As in [`MountPlan`].
+    covered: Vec<MountPoint>,
     /// The named volumes of a task that were empty.
     unused: Vec<VolumeName>,
 }
@@ -61,7 +63,7 @@ impl Claimed {
     }
 
     pub(super) fn needs_filling(&self) -> bool {
-        !self.fill.is_empty()
+        !(self.fill.is_empty() && self.covered.is_empty())
     }
 }
 
@@ -116,6 +118,7 @@ impl Inner {
         claimed.points = plan.points;
         claimed.fill = plan.fill;
         claimed.seeds = plan.seeds;
+        claimed.covered = plan.covered;
         for request in plan.named {
             let Some(name) = request.name.clone() else { continue };
             // Somebody may remove it between the two.
@@ -167,7 +170,7 @@ impl Inner {
 
     /// Fills empty volumes with what the image has at their place, owner and mode included. Needs the container's directories.
     pub(super) async fn fill_volumes(&self, record: &ContainerRecord, claimed: &Claimed) -> Result<(), EngineError> {
-        for point in record.mounts.iter().filter(|point| claimed.fill.contains(&point.target)) {
+        for point in record.mounts.iter().filter(|point| claimed.fill.contains(&point.target)).chain(&claimed.covered) {
             let MountPointSource::Volume { name, subpath } = point.source.clone() else { continue };
             let (volumes, root, target) = (self.volumes.clone(), self.root(record), point.target.clone());
             let seed = match claimed.seeds.get(&target) {
@@ -177,7 +180,7 @@ impl Inner {
             // A seed has all files of its volume.
             let subpath = if seed.is_some() { String::new() } else { subpath };
             let may_be_kept = record.id.task().is_some() && !point.read_only && is_worth_keeping(&target, seed.is_some());
-            let filling = Filling { volumes, root, target, name: name.clone(), subpath, seed };
+            let filling = Filling { volumes, root, target, name: name.clone(), subpath, seed, is_covered: claimed.covered.contains(point) };
             match self.volumes.table.get(&name) {
                 // A new volume has no subdirectory, and its root is not what is mounted.
                 None if !filling.subpath.is_empty() => {}
@@ -306,6 +309,8 @@ struct Filling {
     subpath: String,
     /// What is copied in place of the image's directory.
     seed: Option<PathBuf>,
+    /// The subpath stands for a volume of the image, which exists whatever the image has there.
+    is_covered: bool,
 }
 
 impl Filling {
@@ -340,6 +345,9 @@ impl Filling {
             return Ok(());
         }
         let data = volumes.data(&self.name);
+        if self.is_covered && Subpath::open(&data, &self.subpath).is_err() {
+            Subpath::make_missing(&data, &self.subpath)?;
+        }
         if !self.subpath.is_empty() {
             return match Subpath::open(&data, &self.subpath) {
                 Ok(found) if found.is_directory && is_empty(&found.path())? => self.fill(&found.path()).map(drop),
