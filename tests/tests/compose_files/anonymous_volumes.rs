@@ -75,7 +75,7 @@ fn what_a_task_has_written_survives_an_update_and_a_reboot_and_nothing_else_does
     cluster.lab.off("h1").unwrap();
     cluster.lab.on("h1").unwrap();
     for ((name, .., found), previous) in services.iter().zip(&rebooted) {
-        expect(h1, (*name, "h1"), previous, look, if *name == "unchanged" { "rows version 2" } else { *found });
+        expect(h1, (*name, "h1"), previous, look, if *name == "unchanged" { "rows version 2" } else { found });
     }
 }
 

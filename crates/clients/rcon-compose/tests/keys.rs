@@ -149,7 +149,7 @@ fn a_data_container_may_complete_unless_it_has_a_restart_key() {
 #[test]
 fn a_service_without_a_restart_key_may_finish_only_in_a_file_for_compose() {
     let condition = |init: &str, db: &str| {
-        let files = compose(&format!("services: {{init: {{image: a{init}}}, db: {{image: a{db}}}}}"));
+        let files = compose(format!("services: {{init: {{image: a{init}}}, db: {{image: a{db}}}}}"));
         files.spec("init").task.unwrap().restart.unwrap().condition()
     };
     assert_eq!(condition("", ", restart: always"), v1::RestartCondition::OnFailure);

@@ -17,6 +17,9 @@ use super::node_name;
 /// With the value `true` on a service: it is meant to write to the volumes of a service that it resembles.
 const SHARES_VOLUMES_LABEL: &str = "rcon.shares-volumes";
 
+/// What [`program`] returns.
+type Program<'a> = (&'a str, Option<&'a str>, [&'a [String]; 2]);
+
 /// A mount of a volume or a directory whose name is the same for every service.
 struct Source<'a> {
     name: String,
@@ -150,7 +153,7 @@ fn common_stack<'a>(volume: &'a str, service: &str) -> Option<&'a str> {
 }
 
 /// The repository of the image, the entrypoint, and the command with the environment. An application and its worker differ in these.
-fn program(spec: &v1::ServiceSpec) -> Option<(&str, Option<&str>, [&[String]; 2])> {
+fn program(spec: &v1::ServiceSpec) -> Option<Program<'_>> {
     let container = spec.task.as_ref()?.container.as_ref()?;
     Some((ImageParts::of(&container.image).repository, container.entrypoint.as_deref(), [&container.command[..], &container.env[..]]))
 }
