@@ -8,6 +8,7 @@ pub mod alerts;
 pub mod assignments;
 pub mod backups;
 pub mod batches;
+pub mod binds;
 pub mod certificates;
 pub mod cluster_ports;
 pub mod convert;
@@ -31,8 +32,10 @@ pub mod replication;
 pub mod routes;
 mod saved_service;
 pub mod secrets;
+pub mod seeds;
 mod service_field;
 pub mod services;
+pub mod sidecars;
 pub mod volumes;
 
 /// The generated messages.

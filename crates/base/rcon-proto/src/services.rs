@@ -9,6 +9,14 @@ use crate::v1::{self, TaskState};
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of a job that is a step of `pre_start`. It names the step's service, whose deploy removes a step that it no longer has.
+pub const PRE_START_LABEL: &str = "rcon.pre-start-of";
+/// The label of a scheduled job. With the value `forbid`, a time that passes during a run is skipped instead of made up.
+pub const CONCURRENCY_LABEL: &str = "rcon.concurrency";
+/// Precedes the IANA time zone at the start of a schedule.
+pub const TIME_ZONE_PREFIX: &str = "CRON_TZ=";
+/// The label that lists services, with commas. A deploy that replaces the tasks of one of them replaces this service's too.
+pub const RESTART_WITH_LABEL: &str = "rcon.restart-with";
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");
@@ -143,7 +151,11 @@ impl v1::Task {
             TaskState::Running => {
                 let has_other_ports = reported.listening.is_some() && reported.listening.as_deref() != self.listening();
                 let has_changed = has_other_ports || reported.withdrawn != self.is_withdrawn_by_node();
-                reported.local_restarts == restarts && has_changed && !self.is_meant_to_stop()
+                let is_known = |new: &v1::AnonymousVolume| {
+                    self.anonymous_volumes().iter().any(|old| old.name == new.name && (old.is_changed || !new.is_changed))
+                };
+                let has_other_volumes = !reported.anonymous_volumes.iter().all(is_known);
+                reported.local_restarts == restarts && (has_other_volumes || (has_changed && !self.is_meant_to_stop()))
             }
             state => state.is_finished() && state != TaskState::Remove,
         }
@@ -159,12 +171,6 @@ impl v1::ServiceSpec {
                 config.get_or_insert_default().automatic_order = true;
             }
         }
-    }
-
-    /// Whether its tasks can write to a volume or a bind.
-    #[must_use]
-    pub fn has_data(&self) -> bool {
-        self.task.as_ref().is_some_and(v1::TaskSpec::has_data)
     }
 
     /// Whether it is a job without a schedule, such as a migration.
@@ -195,10 +201,14 @@ impl v1::ServiceSpec {
             secrets,
             drains_requests,
             restricts_api_socket,
+            seeds,
+            post_start,
+            pre_stop,
         } = wanted;
         (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
             && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
             && (*drains_requests, *restricts_api_socket) == (actual.drains_requests, actual.restricts_api_socket)
+            && (seeds, post_start, pre_stop) == (&actual.seeds, &actual.post_start, &actual.pre_stop)
             && self.endpoint.as_ref() == endpoint
     }
 }
@@ -215,6 +225,14 @@ impl v1::TaskRestartPolicy {
     }
 }
 
+impl v1::NetworkAttachment {
+    /// Whether it names an IP or MAC address.
+    #[must_use]
+    pub fn has_fixed_address(&self) -> bool {
+        !(self.ipv4.is_empty() && self.ipv6.is_empty() && self.mac.is_empty())
+    }
+}
+
 impl v1::TaskSpec {
     /// Whether it can write to a volume or a bind.
     #[must_use]
@@ -223,12 +241,18 @@ impl v1::TaskSpec {
         mounts.any(|mount| !mount.read_only && !matches!(mount.source, Some(v1::mount::Source::Tmpfs(_))))
     }
 
+    /// How long its `pre_stop` hooks and its stop signal may take together.
+    #[must_use]
+    pub fn stop_limit_ms(&self) -> u64 {
+        let grace_s = self.container.as_ref().and_then(|container| container.stop_timeout_s).unwrap_or(0);
+        u64::from(grace_s) * if self.pre_stop.is_empty() { 1_000 } else { 2_000 }
+    }
+
     /// Whether an automatic order may run it beside another task of its slot: it has no data, host port, host network, fixed address
     /// or device.
     #[must_use]
     pub fn can_overlap(&self, endpoint: Option<&v1::EndpointSpec>) -> bool {
-        let is_fixed =
-            |on: &v1::NetworkAttachment| on.network == "host" || !(on.ipv4.is_empty() && on.ipv6.is_empty() && on.mac.is_empty());
+        let is_fixed = |on: &v1::NetworkAttachment| on.network == "host" || on.has_fixed_address();
         let has_device = |security: &v1::Security| {
             !(security.devices.is_empty() && security.device_requests.is_empty() && security.device_cgroup_rules.is_empty())
         };

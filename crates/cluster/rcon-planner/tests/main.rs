@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod devices;
+mod directories;
 mod finished_work;
 mod harness;
 mod jobs;
@@ -16,9 +17,11 @@ mod restarts;
 mod rollback_target;
 mod scaling;
 mod scheduling;
+mod sidecars;
 mod simulation;
 mod update_progress;
 mod updates;
+mod volume_binds;
 mod volume_commands;
 mod volume_groups;
 mod volume_identity;

@@ -5,9 +5,12 @@ use time::{OffsetDateTime, macros::datetime};
 
 use crate::harness::specs::*;
 
+fn milliseconds(time: OffsetDateTime) -> u64 {
+    u64::try_from(time.unix_timestamp()).unwrap() * 1_000
+}
+
 #[test]
 fn a_schedule_finds_its_next_time() {
-    let milliseconds = |time: OffsetDateTime| u64::try_from(time.unix_timestamp()).unwrap() * 1_000;
     let monday = milliseconds(datetime!(2024-01-01 10:30 UTC));
     for (text, expected) in [
         ("* * * * *", datetime!(2024-01-01 10:31 UTC)),
@@ -77,4 +80,13 @@ fn a_bad_specification_is_refused_with_its_flag_a_reason_and_a_hint() {
         let failure = validate(&spec.0).unwrap_err();
         assert!(failure.message.contains(expected) && failure.hint.is_some(), "{failure:?}");
     }
+}
+
+#[test]
+fn a_schedule_follows_the_daylight_saving_time_of_its_zone() {
+    let schedule: Schedule = "CRON_TZ=Europe/Paris 0 4 * * *".parse().unwrap();
+    let winter = milliseconds(datetime!(2024-03-30 3:00 UTC));
+    assert_eq!(schedule.next_after(winter - 1_000), Some(winter));
+    assert_eq!(schedule.next_after(winter), Some(milliseconds(datetime!(2024-03-31 2:00 UTC))));
+    assert!("CRON_TZ=Europe/Nowhere @daily".parse::<Schedule>().unwrap_err().to_string().contains("time zone"));
 }

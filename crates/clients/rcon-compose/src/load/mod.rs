@@ -4,6 +4,7 @@ mod extends;
 mod files;
 mod finish;
 mod include;
+mod jobs;
 pub mod references;
 
 use std::{
@@ -68,7 +69,8 @@ impl Project {
         let mut root = self.root.clone();
         root.set_default("version", Value::Text(LATEST_VERSION.to_owned()));
         root.set_default("services", Value::Map(Map::new()));
-        yaml::write_in_order(&root, &["version", "name", "services", "networks", "volumes", "secrets", "configs"])
+        jobs::separate(&mut root);
+        yaml::write_in_order(&root, &["version", "name", "services", "jobs", "networks", "volumes", "secrets", "configs"])
     }
 }
 
@@ -157,6 +159,7 @@ impl Loader<'_> {
             self.including.push(source.path.clone());
             for mut document in self.documents(text, &Position::of_file(&source.name, scope))? {
                 self.apply_includes(&mut document)?;
+                jobs::refuse_clashes(&root, &document, self.diagnostics);
                 self.apply_extends(&mut document)?;
                 self.budget.spend(merge(&mut root, document, &[]), &source.named_at)?;
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_compat::service::progress::{is_well, problem, problems, slots};
-use rcon_proto::v1;
+use rcon_proto::{services::TIME_ZONE_PREFIX, v1};
 use rcon_rules::{service::words, text::printable};
 
 /// The most tasks that get a line each, as in Docker.
@@ -17,7 +17,8 @@ pub(super) fn of_service(view: &v1::ServiceView, tasks: &[v1::TaskView], verify:
     let mut frame = v1::ServiceProgress { name: spec.name.clone(), ..Default::default() };
     let mut add = |label: &str, state: String| frame.lines.push(v1::ProgressLine { label: printable(label), state: printable(&state) });
     if !spec.schedule.is_empty() {
-        add("schedule", format!("{} (UTC)", spec.schedule));
+        let zone = if spec.schedule.starts_with(TIME_ZONE_PREFIX) { "" } else { " (UTC)" };
+        add("schedule", format!("{}{zone}", spec.schedule));
         return frame;
     }
     if spec.mode().is_job() {
@@ -26,9 +27,10 @@ pub(super) fn of_service(view: &v1::ServiceView, tasks: &[v1::TaskView], verify:
     } else {
         let is_rollback = matches!(service.change(), v1::ServiceChange::Rollback | v1::ServiceChange::AutomaticRollback);
         let prefix = if is_rollback { "rolling back update: " } else { "" };
-        add("overall progress", format!("{prefix}{} out of {} tasks", view.up_to_date_tasks, view.desired_tasks));
+        let [done, all] = [view.up_to_date_tasks, view.desired_tasks].map(|tasks| tasks + view.completed_tasks);
+        add("overall progress", format!("{prefix}{done} out of {all} tasks"));
         let occupants = slots(tasks).map(occupant).filter_map(|view| Some((view, view.task.as_ref()?)));
-        let shown = occupants.filter(|(_, task)| view.desired_tasks <= MAX_TASK_LINES && task.desired_state() != v1::TaskState::Remove);
+        let shown = occupants.filter(|(_, task)| all <= MAX_TASK_LINES && task.desired_state() != v1::TaskState::Remove);
         for (task_view, task) in shown.take(MAX_TASK_LINES as usize) {
             let label = if task.slot == 0 { task_view.node_hostname.clone() } else { task_view.name.clone() };
             let state = words::task_state(task.state());
@@ -62,7 +64,9 @@ fn restarted_after_success(slot: &[v1::TaskView]) -> Option<v1::TaskProblem> {
     (has_completed && !is_well(newest.task.as_ref()?)).then(|| v1::TaskProblem {
         task: printable(&previous.name),
         error: "its command exited with code 0, and is started again".to_owned(),
-        hint: "a service's command must keep running in the foreground; if it is meant to finish, use the mode `replicated-job`".to_owned(),
+        hint: "a service's command must keep running in the foreground; if it is meant to finish, give it `restart: on-failure`, \
+               or use the mode `replicated-job`"
+            .to_owned(),
     })
 }
 

@@ -3,7 +3,7 @@
 use std::{cell::OnceCell, collections::BTreeSet};
 
 use rcon_proto::{
-    services::DEFAULT_RESCHEDULE_AFTER_MS,
+    services::{CONCURRENCY_LABEL, DEFAULT_RESCHEDULE_AFTER_MS},
     v1::{self, Availability, NodeState, UpdateState},
 };
 use rcon_state::{Slot, State};
@@ -12,6 +12,7 @@ use rcon_types::{ServiceId, TemplateId};
 use crate::{
     constraint, first_start,
     scheduler::takes_tasks,
+    sidecars::{self, Primaries},
     spec::{self, Rollout},
     volumes,
 };
@@ -45,6 +46,8 @@ pub(crate) struct Context<'a> {
     pub clock: Clock,
     /// Why the current specification waits for its dependencies, if it does.
     pub waiting_reason: Option<String>,
+    pub primaries: Primaries<'a>,
+    is_paired: OnceCell<bool>,
     /// Whether any node that could run it has a platform of its image.
     has_platform: OnceCell<bool>,
     /// The earlier template with which a scheduled run has begun.
@@ -66,6 +69,8 @@ impl<'a> Context<'a> {
             rollout,
             clock,
             waiting_reason,
+            primaries: Primaries::new(state),
+            is_paired: OnceCell::new(),
             has_platform: OnceCell::new(),
             run_template: OnceCell::new(),
             jobs_ended_ms: OnceCell::new(),
@@ -95,6 +100,24 @@ impl<'a> Context<'a> {
             v1::ServiceMode::ReplicatedJob => self.spec.max_concurrent.filter(|tasks| *tasks > 0).unwrap_or(u64::MAX),
             v1::ServiceMode::GlobalJob => u64::MAX,
         }
+    }
+
+    /// Whether it is a sidecar, or has one.
+    pub fn is_paired(&self) -> bool {
+        let has_sidecar = || sidecars::of_primary(self.state, &self.spec.name).next().is_some();
+        *self.is_paired.get_or_init(|| sidecars::is_sidecar(self.template) || has_sidecar())
+    }
+
+    /// The order of replacements; `None` if it depends on the tasks. A slot has one set of sidecars, and one task has a fixed address.
+    pub fn order(&self) -> Option<v1::UpdateOrder> {
+        let is_fixed = self.spec.networks().iter().any(v1::NetworkAttachment::has_fixed_address);
+        if is_fixed || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
+    }
+
+    /// Whether a task has exited with 0, and that is all that its service asks for. One with a route is meant to serve.
+    pub fn has_done_its_work(&self, task: &v1::Task) -> bool {
+        let condition = self.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
+        task.state() == v1::TaskState::Complete && condition != v1::RestartCondition::Any && self.spec.routes.is_empty()
     }
 
     /// Whether an update, a rollback or a rebalance is in progress.
@@ -145,6 +168,14 @@ impl<'a> Context<'a> {
     /// False between the runs of a scheduled job. The run of another job never ends: a node that joins later takes part in it.
     pub fn job_is_running(&self) -> bool {
         self.job().iteration > 0 && self.job().finished_ms == 0
+    }
+
+    /// The status of a scheduled job whose run ends now. A time that has passed during the run is made up, unless the job skips those.
+    pub fn finished_run(&self) -> v1::JobStatus {
+        let (job, now_ms) = (self.job(), self.clock.now_ms);
+        let skips = self.spec.labels.get(CONCURRENCY_LABEL).is_some_and(|value| value == "forbid");
+        let schedule_from_ms = if skips { now_ms.max(job.schedule_from_ms) } else { job.schedule_from_ms };
+        v1::JobStatus { finished_ms: now_ms, continued_replicas: None, schedule_from_ms, ..job }
     }
 
     /// Whether a task belongs to a scheduled run in progress, which no update ends or repeats.
@@ -214,8 +245,10 @@ impl<'a> Context<'a> {
 
     /// Whether a global service belongs on a node, be it up or down.
     pub fn belongs_on(&self, node: &v1::Node) -> bool {
+        let mut primaries = sidecars::of(self.template).filter_map(|name| self.state.spec_named(name));
         node.availability() != Availability::Drain
             && node.description.is_some()
+            && primaries.all(|primary| constraint::satisfied(primary.task.as_ref(), node))
             && constraint::satisfied(self.spec.task.as_ref(), node)
             && (!self.spec.mode().is_job() || volumes::has_recorded_volumes(self.state, self.template, node))
     }

@@ -8,7 +8,7 @@ use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 
 use super::{Context, Summary, task};
-use crate::{batch::Batch, constraint, outdated, policy::enforces_policy, scheduler::takes_tasks, volumes};
+use crate::{batch::Batch, constraint, directories, outdated, policy::enforces_policy, scheduler::takes_tasks, volumes};
 
 /// A stored task with its id.
 pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);
@@ -147,12 +147,29 @@ impl<'a> SlotPlanner<'a> {
         evicted
     }
 
-    /// The node that the slot's local volumes are on.
+    /// The node that the slot's primaries or local volumes are on.
     pub fn pin(&self) -> Option<NodeId> {
+        let Context { state, template, .. } = *self.context;
         match self.slot {
-            Slot::Number(number) => volumes::bound_node(self.context.state, self.context.template, number),
+            Slot::Number(number) => {
+                self.context.primaries.node(template, self.slot).or_else(|| volumes::bound_node(state, template, number))
+            }
             Slot::Node(_) => None,
         }
+    }
+
+    /// Whether a completed task has to run again elsewhere, because a sidecar waits for its mounts and cannot have them on its node.
+    pub fn strands_sidecar(&self, task: &v1::Task) -> bool {
+        let context = self.context;
+        let is_left_behind = || match self.pin() {
+            Some(pin) => task.node() != Some(pin),
+            None => context.is_draining(task) || context.node_of(task).is_none(),
+        };
+        task.state() == TaskState::Complete
+            && task.slot > 0
+            && context.is_paired()
+            && is_left_behind()
+            && context.primaries.is_awaited(&context.spec.name, self.slot)
     }
 
     /// Whether the slot may get a new task. That of a global service may only while its node is eligible and takes tasks.
@@ -193,6 +210,15 @@ impl<'a> SlotPlanner<'a> {
         let template = context.state.template_of(task);
         // The pending task of a global service stays, to say why the node has none.
         if task.assigned_ms != 0 && template.is_some_and(|template| !enforces_policy(context.state, template, node)) {
+            return true;
+        }
+        // A sidecar leaves a drained node together with its primaries, not ahead of them.
+        let has_live_primary =
+            || task.primary_task_ids.iter().filter_map(|id| context.state.task(TaskId::from_slice(id).ok()?)).any(v1::Task::is_active);
+        if context.primaries.have_left(task) || (!task.primary_task_ids.is_empty() && context.is_draining(task) && !has_live_primary()) {
+            return true;
+        }
+        if volumes::lacks_anonymous_volume(context.state, task) || directories::lacks_late_writes(context.state, task) {
             return true;
         }
         if context.spec.mode().is_global() {

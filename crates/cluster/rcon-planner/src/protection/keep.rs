@@ -8,8 +8,10 @@ use rcon_types::{NetworkId, list::abridged};
 
 use super::{
     exposure::{Table, exposures},
+    network_primary,
     service::{denying, is_enforced, left_networks, lifted_lists},
 };
+use crate::sidecars::network_owner;
 
 /// The most routes that a note names. It is stored with a status or a verdict.
 const NAMED_IN_NOTE: usize = 5;
@@ -17,6 +19,13 @@ const NAMED_IN_NOTE: usize = 5;
 /// Gives a specification that an automatic rollback restores the allow lists and protected routes of the `current` one, where it lacks
 /// them. Returns a note for each kind that it has kept. See also [`keep_networks`].
 pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<String> {
+    // Lists and routes need a network of its own. Without protected routes, `keep_networks` decides about that.
+    if network_primary(restored).is_some() {
+        if !current.routes.iter().any(v1::Route::is_protected) {
+            return Vec::new();
+        }
+        copy_networks(restored, current);
+    }
     let kept = [keep_lists(restored, current), keep_routes(restored, current)];
     let notes: Vec<String> = kept.into_iter().flatten().map(|what| format!("service `{}` keeps {what}", current.name)).collect();
     if !notes.is_empty() {
@@ -27,11 +36,14 @@ pub fn keep(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Vec<St
 
 /// The same for internal and encrypted networks, and those with `policy=deny`. Returns a note if it has kept them.
 pub fn keep_networks(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
-    left_networks((state, current), (state, &*restored))?;
+    if network_primary(restored).or(network_primary(current)).is_some() {
+        return keep_of_primary(state, restored, current);
+    }
+    left_networks(&current.name, (state, current), (state, &*restored))?;
     if denying(state, current).next().is_some() {
         restored.policy = restored.policy.take().filter(is_enforced);
     }
-    if left_networks((state, current), (state, &*restored)).is_some() {
+    if left_networks(&current.name, (state, current), (state, &*restored)).is_some() {
         copy_networks(restored, current);
     }
     restored.docker_spec.clear();
@@ -54,8 +66,28 @@ pub fn heirs(state: &State, removed: &v1::ServiceSpec) -> Vec<v1::ServiceSpec> {
     heirs.into_values().filter(|heir| heir.routes.len() <= MAX_SERVICE_ROUTES).collect()
 }
 
+/// For a service that enters or leaves the network of a primary, whose lists and networks count as its own.
+fn keep_of_primary(state: &State, restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
+    let (name, old, new) = (&current.name, network_owner(state, current), network_owner(state, restored));
+    lifted_lists(name, old, new).or_else(|| left_networks(name, (state, old), (state, new)))?;
+    if network_primary(restored).is_some() {
+        copy_networks(restored, current);
+        restored.policy.clone_from(&current.policy);
+    } else {
+        // Aliases and fixed addresses are the primary's.
+        let mut model = old.clone();
+        for attachment in &mut model.task.as_mut()?.container.as_mut()?.networks {
+            *attachment = v1::NetworkAttachment { network: attachment.network.clone(), ..Default::default() };
+        }
+        keep_lists(restored, &model);
+        keep_networks(state, restored, &model);
+    }
+    restored.docker_spec.clear();
+    Some(format!("service `{name}` keeps the protection of its networks"))
+}
+
 fn keep_lists(restored: &mut v1::ServiceSpec, current: &v1::ServiceSpec) -> Option<String> {
-    lifted_lists(current, restored)?;
+    lifted_lists(&current.name, current, restored)?;
     let (old, kept) = (restored.policy.take().filter(is_enforced).unwrap_or_default(), current.policy.clone().unwrap_or_default());
     let (allow_from, allow_to) = (old.allow_from.or(kept.allow_from), old.allow_to.or(kept.allow_to));
     restored.policy = Some(v1::NetworkPolicy { allow_from, allow_to, mode: kept.mode });

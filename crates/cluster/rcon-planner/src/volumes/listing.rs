@@ -1,13 +1,14 @@
 //! The recorded copies as users see them, and the names of their nodes.
 
 use rcon_proto::{
+    binds::is_path,
     v1,
-    volumes::{OBSOLETE, UNFINISHED_MOVE},
+    volumes::{NODE_REMOVED, OBSOLETE, UNFINISHED_MOVE},
 };
 use rcon_state::{CopyState, State};
 use rcon_types::NodeId;
 
-use super::{commands::copy_on, tasks::is_down};
+use super::{binds::is_local_directory, commands::copy_on, tasks::is_down};
 
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 5;
@@ -17,8 +18,10 @@ const NAMED_NODES: usize = 5;
 /// They have `name`, `node`, `node_id`, `slots` and `condition` filled in.
 #[must_use]
 pub fn recorded_copies(state: &State, name: &str) -> Vec<v1::VolumeView> {
-    let is_shown =
-        |(node, copy): &(NodeId, &v1::VolumeCopy)| copy.is_current() || (state.node(*node).is_some() && state.is_copy_closed(copy));
+    let is_shown = |(node, copy): &(NodeId, &v1::VolumeCopy)| {
+        let is_data = !is_path(&copy.name) || state.reported_volume(&copy.name, *node).is_none_or(is_local_directory);
+        is_data && (copy.is_current() || (state.node(*node).is_some() && state.is_copy_closed(copy)))
+    };
     let view = |(node, copy): (NodeId, &v1::VolumeCopy)| v1::VolumeView {
         name: copy.name.clone(),
         driver: if copy.external { String::new() } else { "local".to_owned() },
@@ -45,7 +48,7 @@ fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
         CopyState::Obsolete => OBSOLETE.to_owned(),
         CopyState::Incoming => UNFINISHED_MOVE.to_owned(),
         CopyState::Leaving { to } => format!("moving to {}", node_name(state, &copy.name, to)),
-        _ if state.node(node).is_none() => "node removed".to_owned(),
+        _ if state.node(node).is_none() => NODE_REMOVED.to_owned(),
         _ if is_down(state, node) => "node down".to_owned(),
         _ if !copy.external && state.is_copy_missing(copy) => "missing".to_owned(),
         _ => String::new(),
@@ -53,7 +56,8 @@ fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
 }
 
 /// What names a node in a command about a volume: its host name where that is unambiguous, or else its id.
-pub(crate) fn node_name(state: &State, volume: &str, node: NodeId) -> String {
+#[must_use]
+pub fn node_name(state: &State, volume: &str, node: NodeId) -> String {
     let name = hostname(state, node).or_else(|| state.volume_copy(volume, node).map(|copy| copy.hostname.as_str())).unwrap_or_default();
     let is_unique = match state.node_by_reference(name) {
         Ok((found, _)) => found == node,

@@ -42,6 +42,10 @@ pub(crate) enum Rule {
     OutdatedHistory,
     /// Stacks have releases, and verdicts say which specification a rollback restores.
     Releases,
+    /// Slots claim bound directories and changed anonymous volumes, and replicas that write to a volume share one copy.
+    SlotData,
+    /// A task may have a fixed address, or be the sidecar of another.
+    FixedPlaces,
 }
 
 impl Rule {
@@ -53,7 +57,7 @@ impl Rule {
             Self::Names | Self::PlacementCheck | Self::Secrets => 4,
             Self::NetworkOptions | Self::Traffic | Self::SafeUpdates | Self::ServiceLogins | Self::Claims => 6,
             Self::CopyIds | Self::Listening => 7,
-            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory | Self::Releases => 8,
+            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory | Self::Releases | Self::SlotData | Self::FixedPlaces => 8,
         }
     }
 
@@ -64,6 +68,9 @@ impl Rule {
 
     /// The newest rule that a node must know to be assigned the tasks of a template.
     pub(crate) fn needed_by(template: &v1::Template) -> Self {
+        if template.task.iter().any(|task| !task.primaries().is_empty()) {
+            return Self::FixedPlaces;
+        }
         if template.secrets().is_empty() { Self::Services } else { Self::Secrets }
     }
 }
@@ -81,6 +88,17 @@ impl State {
 
     pub(crate) fn has_copy_ids(&self) -> bool {
         self.follows(Rule::CopyIds)
+    }
+
+    /// Whether slots claim bound directories and anonymous volumes.
+    #[must_use]
+    pub fn has_slot_data(&self) -> bool {
+        self.follows(Rule::SlotData)
+    }
+
+    /// In earlier formats, the further replicas of the service for which a copy was created get copies of their own.
+    pub(crate) fn may_copy_again(&self, copy: &v1::VolumeCopy, service: &str) -> bool {
+        !self.has_slot_data() && copy.creator == service
     }
 
     pub(crate) fn stores_copy_ids(&self, node: NodeId) -> bool {

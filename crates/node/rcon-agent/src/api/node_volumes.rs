@@ -61,6 +61,13 @@ impl NodeVolumesService {
 }
 
 impl NodeVolumesHandler for NodeVolumesService {
+    async fn report_inventory(
+        &self,
+        request: Request<v1::ReportInventoryRequest>,
+    ) -> Result<Response<v1::ReportInventoryResponse>, Status> {
+        reply(self.admit(&request).await?.0.report_inventory().await.map(|()| v1::ReportInventoryResponse {}))
+    }
+
     async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Result<Response<v1::VolumeView>, Status> {
         self.admit(&request).await?.create(request).await
     }
@@ -86,7 +93,7 @@ impl NodeVolumesHandler for NodeVolumesService {
         self.admit(&request).await?.remove(request).await
     }
 
-    async fn fingerprint(&self, request: Request<v1::FingerprintVolumeRequest>) -> Result<Response<v1::VolumeFingerprint>, Status> {
-        reply(self.admit(&request).await?.0.fingerprint(request.get_ref()).await)
+    async fn release(&self, request: Request<v1::VolumeReference>) -> Result<Response<v1::ReleaseVolumeResponse>, Status> {
+        reply(self.admit(&request).await?.0.release(&request.get_ref().volume).await.map(|()| v1::ReleaseVolumeResponse {}))
     }
 }

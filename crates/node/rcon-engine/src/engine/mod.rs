@@ -6,6 +6,7 @@
 mod backup;
 mod builder;
 mod calm;
+mod changed_volumes;
 mod commit;
 mod confine;
 mod container;
@@ -78,14 +79,15 @@ use crate::{
 };
 
 pub use builder::{directory_bytes, remove_directory};
+pub use changed_volumes::AnonymousVolume;
 pub use commit::CommitRequest;
 use container::Container;
 pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};
 use replaced_binds::ReplacedBinds;
 use table::Table;
 pub use usage::{DiskUsage, ImageUsage};
+pub use volumes::PrunedVolumes;
 use volumes::Volumes;
-pub use volumes::{KeptFiles, PrunedVolumes, RemovalCondition};
 pub use wait::WaitCondition;
 
 /// Where an engine keeps things and what it starts containers with.

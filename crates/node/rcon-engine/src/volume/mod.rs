@@ -4,25 +4,29 @@
 //! making or its removal has come, so that [`VolumePaths::repair`] can finish or undo it after a crash; files of a volume that has a
 //! record are never removed by a repair.
 
+mod baseline;
 mod bind;
 pub(crate) mod copy;
 mod directory;
 mod driver;
 mod file_system;
 mod filter;
-pub(crate) mod fingerprint;
+mod host_path;
+pub mod labels;
 mod layered;
 mod marks;
+mod one_moment;
 mod open_writers;
 mod paths;
 mod record;
-mod references;
 mod size;
 pub(crate) mod staging;
+pub(crate) mod stamp;
 mod subpath;
 mod table;
 pub(crate) mod uses;
 
+pub(crate) use baseline::Baseline;
 pub(crate) use bind::BindReader;
 pub(crate) use copy::copy_content;
 pub(crate) use directory::{has_files, is_mount_point};
@@ -30,8 +34,11 @@ pub(crate) use driver::Driver;
 pub use driver::volume_drivers;
 pub(crate) use file_system::{covers_files, mount_below};
 pub(crate) use filter::Filters;
+pub use host_path::{PathContent, PathReader};
 pub(crate) use layered::{changed_bytes, copy_changes, copy_layer, copy_upper};
 pub(crate) use marks::Marks;
+pub(crate) use one_moment::read_at_one_moment;
+pub(crate) use open_writers::refuse_writers;
 pub(crate) use paths::{VolumePaths, exchange, is_empty, remove as remove_files, spare_covered_files};
 pub(crate) use record::LOCAL;
 pub use record::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary};
