@@ -125,7 +125,8 @@ fn projects_get_the_same_names_files_and_verdicts_as_from_compose_on_a_docker_en
         let (compose_flags, deploy_flags, code) = if is_broken { ("-f broken.yaml", "-c broken.yaml", 1) } else { ("", "", 0) };
         let up = docker.finish(&format!("{} {compose_flags} up --wait --pull never", compose_in(project))).unwrap();
         let deploy = format!("cd {}/{project} && {DEPLOY} {deploy_flags} {project}", ours.display());
-        let deployed = lab.run("h1", &["sh", "-c", &deploy]).unwrap();
+        // A task that is restarted fails its deploy only after several attempts, with growing delays.
+        let deployed = lab.run_within("h1", &["sh", "-c", &deploy], std::time::Duration::from_secs(180)).unwrap();
         assert_eq!([up.status.code(), deployed.status.code()], [Some(code); 2], "{up:#?}\n{deployed:#?}");
     };
 
