@@ -17,6 +17,7 @@ pub mod encryption;
 pub mod fingerprint;
 pub mod format;
 pub mod heartbeat;
+pub mod lease;
 pub mod limits;
 pub mod listening;
 pub mod mounts;

@@ -1,10 +1,13 @@
 //! Volumes with a standby: their labels and limits, and the rules by which a node refuses an order or a stream.
 
-use std::{cmp::Ordering, ops::RangeInclusive};
+use std::{cmp::Ordering, ops::RangeInclusive, str::FromStr};
 
 use rcon_types::{ByteSize, NodeId, duration::duration_ms};
 
-use crate::v1::{self, ReplicaAction};
+use crate::{
+    lease::LEASE_MS,
+    v1::{self, Failover, ReplicaAction},
+};
 
 /// On a mount's volume: the number of standbys, 0 or 1.
 pub const STANDBY_LABEL: &str = "rcon.standby";
@@ -12,12 +15,20 @@ pub const STANDBY_LABEL: &str = "rcon.standby";
 pub const SIZE_LABEL: &str = "rcon.standby.size";
 /// With [`STANDBY_LABEL`]: the time between two snapshots, such as `30s`.
 pub const INTERVAL_LABEL: &str = "rcon.standby.interval";
+/// With [`STANDBY_LABEL`]: `lossless`, `auto` or `manual`.
+pub const FAILOVER_LABEL: &str = "rcon.standby.failover";
+/// With `auto`: how long the primary must be silent, such as `3m`.
+pub const FAILOVER_AFTER_LABEL: &str = "rcon.standby.failover-after";
+/// With `auto`: the longest time whose writes may be lost, such as `1m`.
+pub const MAX_LOSS_LABEL: &str = "rcon.standby.max-loss";
+/// The labels that tune a standby. A change of them needs no new task.
+pub const SETTING_LABELS: [&str; 5] = [SIZE_LABEL, INTERVAL_LABEL, FAILOVER_LABEL, FAILOVER_AFTER_LABEL, MAX_LOSS_LABEL];
 
 /// The kind of the event by which a manager tells its own node that a standby has changed. Users do not see it.
 pub const STANDBY_EVENT: &str = "standby";
 
 /// The time between two snapshots unless another is given.
-pub const DEFAULT_INTERVAL_MS: u64 = 30_000;
+pub const DEFAULT_INTERVAL_MS: u64 = 10_000;
 /// The most images on one node.
 pub const MAX_REPLICAS: usize = 256;
 /// The most volumes in one image.
@@ -25,6 +36,14 @@ pub const MAX_IMAGE_VOLUMES: usize = 16;
 /// The longest `ReplicaStatus.error` that managers keep.
 pub const MAX_ERROR_BYTES: usize = 1024;
 
+/// The most container images in an order.
+pub const MAX_ORDER_IMAGES: usize = 16;
+
+/// It outlasts a reboot, which loses nothing.
+const DEFAULT_FAILOVER_AFTER_MS: u64 = 180_000;
+const DEFAULT_MAX_LOSS_MS: u64 = 60_000;
+const DAY_MS: u64 = 86_400_000;
+const FAILOVER_DELAYS_MS: RangeInclusive<u64> = 5000..=DAY_MS;
 const INTERVALS_MS: RangeInclusive<u64> = 1000..=3_600_000;
 /// The upper end is the largest file of ext4.
 const SIZES: RangeInclusive<u64> = (256 << 20)..=(16 << 40);
@@ -41,7 +60,46 @@ impl PartialOrd for v1::Term {
     }
 }
 
+impl Failover {
+    /// The word that users write.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Unspecified | Self::Lossless => "lossless",
+            Self::Auto => "auto",
+            Self::Manual => "manual",
+        }
+    }
+}
+
+impl FromStr for Failover {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = [Self::Lossless, Self::Auto, Self::Manual].into_iter().find(|kind| kind.word() == text);
+        found.ok_or_else(|| "failover must be lossless, auto or manual".to_owned())
+    }
+}
+
 impl v1::ReplicationSettings {
+    /// Whether a silent primary is to be replaced.
+    #[must_use]
+    pub fn is_auto(&self) -> bool {
+        self.failover() == Failover::Auto
+    }
+
+    /// `failover_after_ms`, or its default.
+    #[must_use]
+    pub const fn silence_limit_ms(&self) -> u64 {
+        if self.failover_after_ms == 0 { DEFAULT_FAILOVER_AFTER_MS } else { self.failover_after_ms }
+    }
+
+    /// `max_loss_ms`, or its default.
+    #[must_use]
+    pub const fn loss_limit_ms(&self) -> u64 {
+        if self.max_loss_ms == 0 { DEFAULT_MAX_LOSS_MS } else { self.max_loss_ms }
+    }
+
     /// Checks the limits.
     ///
     /// # Errors
@@ -53,6 +111,17 @@ impl v1::ReplicationSettings {
         if !INTERVALS_MS.contains(&self.interval_ms) {
             return Err("the interval of a standby must be between 1s and 1h".to_owned());
         }
+        if !self.is_auto() && (self.failover_after_ms, self.max_loss_ms) != (0, 0) {
+            return Err("failover_after and max_loss need `failover: auto`".to_owned());
+        }
+        if !FAILOVER_DELAYS_MS.contains(&self.silence_limit_ms()) {
+            return Err("failover_after must be between 5s and 24h".to_owned());
+        }
+        let least_ms = LEASE_MS + 2 * self.interval_ms;
+        if self.is_auto() && !(least_ms..=DAY_MS).contains(&self.loss_limit_ms()) {
+            let (least, lease) = (least_ms.div_ceil(1000), LEASE_MS / 1000);
+            return Err(format!("max_loss must be between {least}s, which is the lease of {lease}s plus two intervals, and 24h"));
+        }
         Ok(())
     }
 }
@@ -63,18 +132,27 @@ impl v1::VolumeMount {
     /// # Errors
     /// Which label is wrong.
     pub fn replication(&self) -> Result<Option<v1::ReplicationSettings>, String> {
-        let (size, interval) = (self.labels.get(SIZE_LABEL), self.labels.get(INTERVAL_LABEL));
         match self.labels.get(STANDBY_LABEL).map(String::as_str) {
-            None if size.or(interval).is_some() => return Err(format!("the size and interval of a standby need {STANDBY_LABEL}=1")),
+            None if SETTING_LABELS.iter().any(|label| self.labels.contains_key(*label)) => {
+                return Err(format!("the size, interval and failover of a standby need {STANDBY_LABEL}=1"));
+            }
             None | Some("0") => return Ok(None),
             Some("1") => {}
             Some(_) => return Err(format!("{STANDBY_LABEL} must be 0 or 1")),
         }
-        let size = size.ok_or_else(|| format!("a volume with a standby needs a size, such as {SIZE_LABEL}=20G"))?;
+        let size = self.labels.get(SIZE_LABEL).ok_or_else(|| format!("a volume with a standby needs a size, such as {SIZE_LABEL}=20G"))?;
         let ByteSize(size_bytes) = size.parse::<ByteSize>().map_err(|error| format!("{SIZE_LABEL}: {error}"))?;
-        let interval_ms = interval.map_or(Some(DEFAULT_INTERVAL_MS), |text| duration_ms(text));
-        let interval_ms = interval_ms.ok_or_else(|| format!("{INTERVAL_LABEL} must be a duration such as 30s"))?;
-        let settings = v1::ReplicationSettings { size_bytes, interval_ms };
+        let duration = |label: &str, default_ms: u64| {
+            let parsed = self.labels.get(label).map_or(Some(default_ms), |text| duration_ms(text).filter(|ms| *ms > 0));
+            parsed.ok_or_else(|| format!("{label} must be a duration such as 30s"))
+        };
+        let settings = v1::ReplicationSettings {
+            size_bytes,
+            interval_ms: duration(INTERVAL_LABEL, DEFAULT_INTERVAL_MS)?,
+            failover: self.labels.get(FAILOVER_LABEL).map_or(Ok(Failover::Unspecified), |text| text.parse())?.into(),
+            failover_after_ms: duration(FAILOVER_AFTER_LABEL, 0)?,
+            max_loss_ms: duration(MAX_LOSS_LABEL, 0)?,
+        };
         settings.check().map(|()| Some(settings))
     }
 }
@@ -87,7 +165,29 @@ impl v1::ReplicaSnapshot {
     }
 }
 
+impl v1::LossyFailover {
+    /// The plain volume in which the former primary keeps its copy of `volume`.
+    #[must_use]
+    pub fn kept_name(&self, volume: &str) -> String {
+        format!("{}-before-failover-{}", &volume[..volume.floor_char_boundary(200)], self.time_ms / 1000)
+    }
+}
+
+impl v1::ReplicaStatus {
+    /// Whether a primary has promised not to write again in this step of its replication.
+    #[must_use]
+    pub fn is_sealed_in(&self, replication: &v1::Replication) -> bool {
+        self.sealed && self.newest.as_ref().is_some_and(|newest| replication.is_ended_by(newest))
+    }
+}
+
 impl v1::Replication {
+    /// Whether the snapshot has every write that the primary will make before the next step.
+    #[must_use]
+    pub fn is_ended_by(&self, snapshot: &v1::ReplicaSnapshot) -> bool {
+        snapshot.term == self.term && snapshot.sealed_step.is_some() && snapshot.sealed_step == self.step
+    }
+
     /// The node whose volumes the slots mount.
     #[must_use]
     pub fn primary(&self) -> Option<NodeId> {
@@ -121,6 +221,8 @@ impl v1::ReplicaOrder {
             ReplicaAction::Wait => Ok(()),
             _ if replication.term < image.term => Err("the node has a later copy than the managers know of"),
             ReplicaAction::Serve | ReplicaAction::HandOver if !is_live => Err("the node does not have the volume's image"),
+            ReplicaAction::Serve if image.is_sealed_in(replication) => Err("the node has sent its last snapshot"),
+            ReplicaAction::SetAside if replication.term == image.term && is_live => Err("the node has the current copy"),
             ReplicaAction::Promote if is_live && replication.term != image.term => Err("the node still has an earlier copy of the volume"),
             ReplicaAction::Promote if !is_live && (newest.is_none() || newest < promoted) => Err("the node does not have the snapshot"),
             ReplicaAction::Receive if is_live && !is_handed_over => Err("the node has a copy with writes that no other node has"),

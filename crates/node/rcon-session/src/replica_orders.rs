@@ -2,11 +2,14 @@
 //!
 //! They are never stored: a host that returns must not write to a volume that was promoted elsewhere meanwhile.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Mutex};
 
 use rcon_proto::v1::{self, ReplicaAction};
-use rcon_types::{Failure, FailureKind};
-use tokio::{sync::watch, time::timeout};
+use rcon_types::{Failure, FailureKind, MutexExt};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::limits::REPLICA_POLL;
@@ -17,12 +20,31 @@ pub struct ReplicaOrders {
     entries: watch::Sender<BTreeMap<u64, Progress>>,
     /// Whether a manager or a task waits for this node to ask for orders.
     wanted: watch::Sender<bool>,
+    notes: Mutex<BTreeMap<u64, Notes>>,
+}
+
+/// What a node knows of an image only in memory. Fields without a comment are as in [`v1::ReplicaStatus`].
+#[derive(Clone, Default, PartialEq)]
+#[expect(missing_docs, reason = "the message documents them")]
+pub struct Notes {
+    pub has_lease: bool,
+    pub fenced_step: Option<v1::Term>,
+    pub disarm_reason: String,
+    pub primary_is_silent: bool,
+    pub is_leaving: bool,
+    pub scrubbed_step: Option<v1::Term>,
+    pub missing_images: Vec<String>,
+    /// On a primary: the last snapshot that the standby has acknowledged, and the latest moment at which the volumes were equal to it.
+    /// Its `taken_ms` is that moment too.
+    pub acknowledged: Option<(v1::ReplicaSnapshot, Instant)>,
+    /// On a standby: the snapshot of the primary's last request for a lease.
+    pub confirmed: Option<v1::ReplicaSnapshot>,
 }
 
 /// One order.
 #[derive(Clone, Default)]
 pub struct Progress {
-    /// The order, as the manager gave it.
+    /// The order, as a manager last gave it. What does not end a stream, such as the fence, changes in place.
     pub order: v1::ReplicaOrder,
     /// Cancelled when the order is replaced or withdrawn.
     pub superseded: CancellationToken,
@@ -57,32 +79,43 @@ impl ReplicaOrders {
 
     /// Takes the complete list of orders. An unchanged one keeps its progress.
     pub fn replace(&self, orders: Vec<v1::ReplicaOrder>) {
-        let essentials = |mut order: v1::ReplicaOrder| {
-            let replication = order.replication.as_mut()?;
-            // These are no reason to end a stream.
-            replication.former_ids.clear();
-            replication.failure.clear();
-            let id = replication.id;
-            Some((id, order))
-        };
-        let orders: BTreeMap<_, _> = orders.into_iter().filter_map(essentials).collect();
+        let orders: BTreeMap<_, _> = orders.into_iter().filter_map(|order| Some((order.replication.as_ref()?.id, order))).collect();
+        self.notes.locked().retain(|id, _| orders.contains_key(id));
         self.entries.send_if_modified(|entries| {
-            let before = entries.len();
-            entries.iter().filter(|(id, entry)| orders.get(*id) != Some(&entry.order)).for_each(|(_, entry)| entry.superseded.cancel());
+            let is_changed = !entries.values().map(|entry| &entry.order).eq(orders.values());
+            let replaced = entries.iter().filter(|(id, entry)| orders.get(*id).map(essentials) != Some(essentials(&entry.order)));
+            replaced.for_each(|(_, entry)| entry.superseded.cancel());
             entries.retain(|_, entry| !entry.superseded.is_cancelled());
-            let is_changed = entries.len() != before || entries.len() != orders.len();
             for (id, order) in orders {
-                entries.entry(id).or_insert_with(|| Progress { order, ..Progress::default() });
+                entries.entry(id).or_default().order = order;
             }
             is_changed
         });
     }
 
+    /// What this process knows of an image beyond its files.
+    pub fn notes(&self, id: u64) -> Notes {
+        self.notes.locked().get(&id).cloned().unwrap_or_default()
+    }
+
+    /// Changes the notes of an image, and has it reported if they differ.
+    pub fn note(&self, id: u64, change: impl FnOnce(&mut Notes)) {
+        let mut all = self.notes.locked();
+        let notes = all.entry(id).or_default();
+        let before = notes.clone();
+        change(notes);
+        let is_changed = *notes != before;
+        drop(all);
+        if is_changed {
+            self.report();
+        }
+    }
+
     /// Stores progress unless its order was superseded, and has the images reported.
     pub fn update(&self, id: u64, progress: Progress) {
         self.entries.send_modify(|entries| {
-            if !progress.superseded.is_cancelled() {
-                entries.insert(id, progress);
+            if let Some(entry) = entries.get_mut(&id).filter(|_| !progress.superseded.is_cancelled()) {
+                *entry = Progress { order: std::mem::take(&mut entry.order), ..progress };
             }
         });
     }
@@ -109,6 +142,13 @@ impl ReplicaOrders {
         }
         Ok(())
     }
+}
+
+/// An order without what is no reason to end a stream.
+fn essentials(order: &v1::ReplicaOrder) -> (i32, v1::Replication) {
+    let whole = order.replication.clone().unwrap_or_default();
+    let (former_ids, failure, arming, arming_step, last_failover) = Default::default();
+    (order.action, v1::Replication { former_ids, failure, arming, arming_step, last_failover, ..whole })
 }
 
 fn is_served(entries: &BTreeMap<u64, Progress>, volume: &v1::TaskVolume, holds: impl Fn(u64, &str) -> bool) -> Result<bool, Failure> {
@@ -139,7 +179,7 @@ mod tests {
         let (orders, name) = (ReplicaOrders::default(), "data".to_owned());
         let replication = v1::Replication { id: 7, volumes: vec![name.clone()], ..Default::default() };
         let give = |action: ReplicaAction| {
-            orders.replace(vec![v1::ReplicaOrder { action: action.into(), replication: Some(replication.clone()) }]);
+            orders.replace(vec![v1::ReplicaOrder { action: action.into(), replication: Some(replication.clone()), ..Default::default() }]);
         };
         let volume = |must_exist| v1::TaskVolume { name: name.clone(), must_exist, ..Default::default() };
         let check = |must_exist, is_in_image| is_served(&orders.entries.borrow(), &volume(must_exist), |_, _| is_in_image);

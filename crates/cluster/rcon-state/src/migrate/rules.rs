@@ -46,6 +46,8 @@ pub(crate) enum Rule {
     SlotData,
     /// A task may have a fixed address, or be the sidecar of another.
     FixedPlaces,
+    /// Standbys take over by themselves, and an address floats between nodes.
+    Failover,
 }
 
 impl Rule {
@@ -57,7 +59,13 @@ impl Rule {
             Self::Names | Self::PlacementCheck | Self::Secrets => 4,
             Self::NetworkOptions | Self::Traffic | Self::SafeUpdates | Self::ServiceLogins | Self::Claims => 6,
             Self::CopyIds | Self::Listening => 7,
-            Self::Firewalls | Self::DefaultEncryption | Self::OutdatedHistory | Self::Releases | Self::SlotData | Self::FixedPlaces => 8,
+            Self::Firewalls
+            | Self::DefaultEncryption
+            | Self::OutdatedHistory
+            | Self::Releases
+            | Self::SlotData
+            | Self::FixedPlaces
+            | Self::Failover => 8,
         }
     }
 
@@ -94,6 +102,12 @@ impl State {
     #[must_use]
     pub fn has_slot_data(&self) -> bool {
         self.follows(Rule::SlotData)
+    }
+
+    /// Whether the state can hold what failover needs.
+    #[must_use]
+    pub fn has_failover(&self) -> bool {
+        self.follows(Rule::Failover)
     }
 
     /// In earlier formats, the further replicas of the service for which a copy was created get copies of their own.

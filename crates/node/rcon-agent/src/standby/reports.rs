@@ -11,7 +11,7 @@ use rcon_proto::{
 use rcon_session::{
     ledger::{Ledger, Validity},
     limits::REPLICA_POLL,
-    replica_orders::Progress,
+    replica_orders::{Notes, Progress, ReplicaOrders},
 };
 use tokio::time::sleep;
 use tracing::debug;
@@ -26,7 +26,7 @@ pub(super) async fn run(engine: &Engine, ledger: &Ledger, members: &Members) {
     loop {
         // Before the images: what is reported as done must show in them.
         let progress = entries.borrow_and_update().clone();
-        let replicas = statuses(&engine.replicas(), &progress);
+        let replicas = statuses(&engine.replicas(), &progress, orders);
         let (is_wanted, has_images) = (*wanted.borrow_and_update(), !replicas.is_empty());
         if !is_wanted && !has_images && !has_reported && progress.is_empty() {
             fingerprint = 0;
@@ -79,7 +79,7 @@ async fn discard_emptied(engine: &Engine) {
     }
 }
 
-fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progress>) -> Vec<v1::ReplicaStatus> {
+fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progress>, orders: &ReplicaOrders) -> Vec<v1::ReplicaStatus> {
     let failed = progress.iter().filter(|(_, entry)| entry.failure.is_some()).map(|(id, _)| id);
     let ids: BTreeSet<&u64> = images.keys().chain(failed).collect();
     let status = |id: &u64| {
@@ -96,14 +96,24 @@ fn statuses(images: &BTreeMap<u64, ReplicaInfo>, progress: &BTreeMap<u64, Progre
         let mut error = failure.or(condition).unwrap_or_default();
         error.truncate((0..=MAX_ERROR_BYTES).rfind(|length| error.is_char_boundary(*length)).unwrap_or(0));
         let step = entry.order.replication.and_then(|replication| replication.step);
-        v1::ReplicaStatus { step, action: action.into(), done: entry.done, error, ..image }
+        with_notes(v1::ReplicaStatus { step, action: action.into(), done: entry.done, error, ..image }, orders.notes(*id))
     };
     ids.into_iter().take(MAX_REPLICAS).map(status).collect()
 }
 
+fn with_notes(mut image: v1::ReplicaStatus, notes: Notes) -> v1::ReplicaStatus {
+    let Notes { has_lease, fenced_step, disarm_reason, primary_is_silent, is_leaving, scrubbed_step, missing_images, confirmed, .. } =
+        notes;
+    if let Some((newest, confirmed)) = image.newest.as_mut().zip(confirmed)
+        && newest.position() == confirmed.position()
+    {
+        newest.taken_ms = newest.taken_ms.max(confirmed.taken_ms);
+    }
+    v1::ReplicaStatus { has_lease, fenced_step, disarm_reason, primary_is_silent, is_leaving, scrubbed_step, missing_images, ..image }
+}
+
 #[cfg(test)]
 mod tests {
-    use rcon_session::replica_orders::ReplicaOrders;
     use rcon_types::{Failure, FailureKind};
 
     use super::*;
@@ -111,10 +121,10 @@ mod tests {
     #[test]
     fn a_first_copy_that_makes_progress_reports_no_error() {
         let (orders, replication) = (ReplicaOrders::default(), Some(v1::Replication { id: 7, ..Default::default() }));
-        orders.replace(vec![v1::ReplicaOrder { action: ReplicaAction::Serve.into(), replication }]);
+        orders.replace(vec![v1::ReplicaOrder { action: ReplicaAction::Serve.into(), replication, ..Default::default() }]);
         let images = BTreeMap::from([(7, ReplicaInfo { space_error: Some("cannot grow".to_owned()), ..Default::default() })]);
         let entries = orders.watch();
-        let error = || statuses(&images, &entries.borrow()).remove(0).error;
+        let error = || statuses(&images, &entries.borrow(), &orders).remove(0).error;
         let failure = Some(Failure::new(FailureKind::Unavailable, "not ready"));
         orders.update(7, Progress { done: true, failure, ..orders.get(7).unwrap() });
         assert_eq!(error(), "not ready");
