@@ -6,6 +6,8 @@
 
 mod choice;
 mod commands;
+mod failover;
+mod hand_over;
 mod labels;
 mod orders;
 mod promotion;
@@ -18,8 +20,8 @@ use std::collections::BTreeMap;
 
 pub(crate) use choice::check_support;
 pub(crate) use labels::supports;
-pub use labels::validate;
 pub(super) use labels::warnings;
+pub use labels::{check_failover, validate};
 use rcon_proto::{
     convert::id_bytes,
     v1::{self, NodeState, ReplicaAction, ReplicationPhase},
@@ -136,7 +138,18 @@ impl<'a> Standbys<'a> {
     /// The record in a new step.
     fn enter(self, record: &v1::Replication, phase: ReplicationPhase) -> v1::Replication {
         let (step, step_ms) = (Some(self.next_step()), self.now_ms);
-        v1::Replication { phase: phase.into(), step, step_ms, failure: String::new(), accepts_loss: false, ..record.clone() }
+        let (failure, accepts_loss, awaits_scrub) = Default::default();
+        let awaits_lease = record.awaits_lease && phase == ReplicationPhase::Promoting;
+        let next =
+            v1::Replication { phase: phase.into(), step, step_ms, failure, accepts_loss, awaits_scrub, awaits_lease, ..record.clone() };
+        // Its primary renews a lease only in these phases, and a restore may have undone a disarming.
+        let is_leased = matches!(phase, ReplicationPhase::Active | ReplicationPhase::HandingOver);
+        if is_leased && !self.state.is_replication_unconfirmed(record) { next } else { disarmed(next) }
+    }
+
+    /// Lets the slots run on the primary again.
+    fn abandon(self, record: &v1::Replication, why: &str) -> v1::Replication {
+        v1::Replication { failure: why.to_owned(), ..self.enter(record, ReplicationPhase::Active) }
     }
 
     fn ended(self, record: &v1::Replication) -> v1::Replication {
@@ -160,12 +173,18 @@ fn with_nodes(record: v1::Replication, primary: Option<NodeId>, standby: Option<
     let [primary_id, standby_id] = [primary, standby.filter(|_| standby != primary)].map(|node| node.map(id_bytes).unwrap_or_default());
     let all = record.former_ids.iter().chain([&record.primary_id, &record.standby_id]);
     let former_ids = all.filter(|id| !id.is_empty() && ![&primary_id, &standby_id].contains(id)).cloned().collect();
+    // A lease from another standby would not hold back this one.
+    let record = if (&primary_id, &standby_id) == (&record.primary_id, &record.standby_id) { record } else { disarmed(record) };
     v1::Replication { primary_id, standby_id, former_ids, ..record }
+}
+
+fn disarmed(record: v1::Replication) -> v1::Replication {
+    v1::Replication { arming: v1::Arming::Disarmed.into(), arming_step: None, ..record }
 }
 
 /// The record without its primary. The standby keeps its snapshots.
 fn detached(record: &v1::Replication) -> v1::Replication {
-    with_nodes(v1::Replication { phase: ReplicationPhase::Active.into(), ..record.clone() }, None, record.standby())
+    with_nodes(v1::Replication { phase: ReplicationPhase::Active.into(), awaits_scrub: false, ..record.clone() }, None, record.standby())
 }
 
 fn store(record: v1::Replication) -> v1::EditVolumes {

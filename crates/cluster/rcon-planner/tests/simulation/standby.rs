@@ -3,10 +3,12 @@
 //! Each write makes a new version of the files, whose parent is the one before. That tells what a promotion has kept.
 
 mod cases;
+mod failover_cases;
 mod images;
+mod leases;
 mod world;
 
-use rcon_proto::v1::{self, Availability, ReplicationPhase};
+use rcon_proto::v1::{self, Availability, Failover, ReplicationPhase};
 use world::{HOSTS, World};
 
 use super::{
@@ -16,12 +18,19 @@ use super::{
 };
 
 const KEEPS_WRITES: &str = "only a forced promotion loses writes, and none before the reported recovery point";
+const ONE_TERM: &str = "no term acknowledges a write after a later one has";
+const BOUNDED_LOSS: &str = "an automatic failover loses at most max_loss";
 const NEVER_GOES_BACK: &str = "a standby keeps the writes that it has received in the current term";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
     AcceptsEarlierTerms,
     SendsNoLastSnapshot,
+    WritesAfterLastSnapshot,
+    HasNoFence,
+    DisarmsWithoutTheLeader,
+    PromotesDuringTheLease,
+    IgnoresTheLag,
 }
 
 impl World {
@@ -50,6 +59,38 @@ impl World {
         }
     }
 
+    /// Nobody promotes anything, and faults last long enough for a failover. Most of them hit the primary.
+    fn random_failure(&mut self) {
+        let number =
+            Some(self.roles().0).filter(|primary| *primary != 0 && self.random.one_in(2)).unwrap_or_else(|| self.random.pick(&HOSTS));
+        let (any, is_on) = (self.random.pick(&HOSTS), self.node(number).host.power == Power::On);
+        match self.random.below(600) {
+            0..5 => {
+                let (sends, hears, peers) = (self.random.one_in(4), self.random.one_in(4), self.random.one_in(3));
+                let node = self.node(number);
+                (node.host.sends, node.host.hears, node.reaches_peers) = (sends, hears, peers);
+            }
+            5..7 => self.node(number).reaches_peers = false,
+            7..9 => self.power_off(number),
+            9..12 => self.shut_down(number),
+            12..14 if is_on => self.node(number).is_paused = true,
+            14..17 if is_on => self.restart_daemon(number),
+            17..19 => self.change_leader(),
+            19..21 => self.has_quorum = false,
+            21..50 => self.has_quorum = true,
+            50..90 => self.heal(any),
+            // Snapshots are lost while the renewals of the lease get through.
+            90..93 => self.node(any).failing = vec![v1::ReplicaAction::Receive],
+            93..120 => self.node(any).failing.clear(),
+            120 if self.has_quorum => self.log.edit_node(number, |node| node.set_availability(Availability::Drain)),
+            121..150 if self.has_quorum => self.log.edit_node(any, |node| node.set_availability(Availability::Active)),
+            150..170 if self.has_quorum && self.standbys().views().iter().any(|view| !view.notice.is_empty()) => {
+                _ = self.replicate(v1::ReplicateVolumeRequest { rearm: true, ..Default::default() });
+            }
+            _ => {}
+        }
+    }
+
     /// The operator turns the host off first, or only says so.
     fn replace_silent_primary(&mut self) {
         let request = v1::PromoteVolumeRequest { host_is_off: true, ..Default::default() };
@@ -68,8 +109,11 @@ impl World {
     }
 
     fn recover(&mut self) -> Result<(), Violation> {
+        self.has_quorum = true;
+        (0..3).try_for_each(|_| self.step(false))?;
         for number in HOSTS {
             self.heal(number);
+            self.node(number).failing.clear();
             self.log.edit_node(number, |node| node.set_availability(Availability::Active));
         }
         for _ in 0..200 {
@@ -92,6 +136,49 @@ fn episode(seed: u64, bug: Option<Bug>) -> Result<u64, Violation> {
         world.step(true)?;
     }
     world.recover().map(|()| world.terms)
+}
+
+/// Returns the numbers of terms, and of failovers from a silent primary.
+fn unattended_episode(seed: u64, bug: Option<Bug>) -> Result<(u64, u64), Violation> {
+    let mut world = World::new(seed, world::failing_over(if seed % 4 == 3 { Failover::Lossless } else { Failover::Auto }));
+    world.bug = bug;
+    for _ in 0..STEPS_PER_EPISODE {
+        world.random_failure();
+        world.step(true)?;
+    }
+    world.recover().map(|()| (world.terms, world.failovers))
+}
+
+#[test]
+fn no_two_terms_answer_at_once_and_the_loss_is_bounded_while_nobody_attends() {
+    let seeds = super::seeds(2_000 * STEPS_PER_EPISODE);
+    let (episodes, mut terms, mut failovers, mut failures) = (seeds.end - seeds.start, 0, 0, Vec::new());
+    for seed in seeds {
+        println!("RCON_SEED={seed}");
+        match unattended_episode(seed, None) {
+            Ok((count, lossy)) => (terms, failovers) = (terms + count, failovers + lossy),
+            Err(violation) => failures.push(format!("RCON_SEED={seed}: {violation:?}")),
+        }
+    }
+    println!("{episodes} runs, {terms} terms, {failovers} failovers from a silent primary");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(episodes == 1 || (failovers > episodes / 4 && terms > episodes + failovers), "too few failovers or hand-overs have happened");
+}
+
+#[test]
+fn the_simulation_fails_without_the_fence_the_lease_or_the_promise_of_a_last_snapshot() {
+    let expected: [(Bug, &[&str]); 5] = [
+        (Bug::HasNoFence, &[ONE_TERM, BOUNDED_LOSS]),
+        (Bug::DisarmsWithoutTheLeader, &[ONE_TERM, BOUNDED_LOSS]),
+        (Bug::PromotesDuringTheLease, &[ONE_TERM]),
+        (Bug::IgnoresTheLag, &[BOUNDED_LOSS]),
+        (Bug::WritesAfterLastSnapshot, &[KEEPS_WRITES, ONE_TERM]),
+    ];
+    for (bug, invariants) in expected {
+        let found = (0..2_000).find_map(|seed| unattended_episode(seed, Some(bug)).err().map(|violation| (seed, violation)));
+        println!("{bug:?}: {found:?}");
+        assert!(found.is_some_and(|(_, violation)| invariants.contains(&violation.invariant)), "{bug:?}");
+    }
 }
 
 #[test]

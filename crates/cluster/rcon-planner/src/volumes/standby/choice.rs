@@ -57,7 +57,7 @@ impl Standbys<'_> {
         if sent.is_some() && received > sent && self.recovery_point(record).is_some() {
             return false;
         }
-        // The slots of a drained primary do not run until a standby can take them.
+        // A drain does not finish until a standby can take the slots.
         let blocks_drain = self.is_drained(record.primary()) && self.check_destination(record, id).is_err();
         if !self.is_ready(Some(id)) {
             return self.now_ms.saturating_sub(node.state_changed_ms) >= if blocks_drain { GRACE_MS } else { REPLACE_AFTER_MS };

@@ -8,11 +8,18 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, FailureKind, NodeId};
 
-use super::{Standbys, first_volume, host, refusal, slots, store, with_nodes};
+use super::{
+    Standbys,
+    failover::check_managers,
+    first_volume, host,
+    labels::{ADD_MANAGERS, check_fence},
+    refusal, slots, store, with_nodes,
+};
 use crate::volumes::{
     Decision,
     commands::{check_ready, copy_on, current_copies, is_unavailable, several},
     mounts,
+    moves::mounting_template,
 };
 
 /// How long the nodes may fail in a step that they retry before the command that waits for it fails.
@@ -48,13 +55,14 @@ impl<'a> Standbys<'a> {
         let unavailable = || refusal(format!("volume `{name}` is not available on its node"), LIST);
         let node = copy.node().filter(|_| !is_unavailable(self.state, copy)).ok_or_else(unavailable)?;
         let old = self.state.replication_of(name, node);
-        let default = v1::ReplicationSettings { size_bytes: 0, interval_ms: DEFAULT_INTERVAL_MS };
-        let (asked, kept) = (request.settings.unwrap_or_default(), old.and_then(|old| old.settings).unwrap_or(default));
-        let or = |asked: u64, kept: u64| if asked == 0 { kept } else { asked };
-        let settings = v1::ReplicationSettings {
-            size_bytes: or(asked.size_bytes, kept.size_bytes),
-            interval_ms: or(asked.interval_ms, kept.interval_ms),
-        };
+        let default = v1::ReplicationSettings { interval_ms: DEFAULT_INTERVAL_MS, ..Default::default() };
+        let kept = old.and_then(|old| old.settings).unwrap_or(default);
+        let settings = updated(kept, request.settings.unwrap_or_default());
+        if settings.is_auto() && !kept.is_auto() {
+            check_managers(self.state).map_err(|why| refusal(why, ADD_MANAGERS))?;
+            let claims = self.state.claims_on(name, Some(node));
+            claims.filter_map(|claim| mounting_template(self.state, claim)?.task.as_ref()).try_for_each(|task| check_fence(name, task))?;
+        }
         settings.check().map_err(|why| Failure::new(FailureKind::InvalidArgument, why).hint("for example: --size 20G --interval 30s"))?;
         let mut record = match old {
             Some(old) => {
@@ -62,7 +70,9 @@ impl<'a> Standbys<'a> {
                 if settings != kept {
                     self.check_unlabelled(old)?;
                 }
-                v1::Replication { settings: Some(settings), ..self.enter(old, old.phase()) }
+                let acknowledge = |last: v1::LossyFailover| v1::LossyFailover { acknowledged: last.acknowledged || request.rearm, ..last };
+                let last_failover = old.last_failover.clone().map(acknowledge);
+                v1::Replication { settings: Some(settings), last_failover, ..self.enter(old, old.phase()) }
             }
             None => self.new_record(node, self.written_with(name, node)?, settings),
         };
@@ -80,7 +90,9 @@ impl<'a> Standbys<'a> {
         }
         // A new step would cancel the first copy.
         let is_in_progress = old.is_some_and(|old| {
-            settings == kept && old.standby() == record.standby() && self.recovery_point(old).is_none() && self.error(old).is_none()
+            (settings, old.standby(), &old.last_failover) == (kept, record.standby(), &record.last_failover)
+                && self.recovery_point(old).is_none()
+                && self.error(old).is_none()
         });
         Ok(Decision { answer: self.started(&record, node), edit: if is_in_progress { v1::EditVolumes::default() } else { store(record) } })
     }
@@ -150,6 +162,7 @@ impl<'a> Standbys<'a> {
                 }
                 is_down(record.primary()).or_else(|| is_down(record.standby())).or(error)
             }
+            ReplicationPhase::Active if record.awaits_scrub && record.standby() == started.primary => self.down_node(record),
             ReplicationPhase::Active if started.primary.is_some() && record.primary() == started.primary => {
                 // After a hand-over the old primary is the standby, and can take the volume back once it has removed its own.
                 let is_clearing = record.standby().is_some_and(|node| self.is_ready(Some(node)) && self.check_names(record, node).is_err());
@@ -274,5 +287,18 @@ impl<'a> Standbys<'a> {
             [(record, _)] => Ok(Some(record)),
             _ => Err(several(self.state, name, &used.iter().map(|(_, copy)| *copy).collect::<Vec<_>>())),
         }
+    }
+}
+
+/// A field that is 0 keeps its value, except that the limits of `auto` go with it.
+fn updated(kept: v1::ReplicationSettings, asked: v1::ReplicationSettings) -> v1::ReplicationSettings {
+    let or = |asked: u64, kept: u64| if asked == 0 { kept } else { asked };
+    let limits = if asked.failover == 0 || asked.is_auto() { kept } else { asked };
+    v1::ReplicationSettings {
+        size_bytes: or(asked.size_bytes, kept.size_bytes),
+        interval_ms: or(asked.interval_ms, kept.interval_ms),
+        failover: if asked.failover == 0 { kept.failover } else { asked.failover },
+        failover_after_ms: or(asked.failover_after_ms, limits.failover_after_ms),
+        max_loss_ms: or(asked.max_loss_ms, limits.max_loss_ms),
     }
 }

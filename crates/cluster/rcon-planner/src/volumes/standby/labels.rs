@@ -4,17 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
     replication::{MAX_IMAGE_VOLUMES, STANDBY_LABEL},
-    v1::{self, ReplicationPhase},
+    v1::{self, Failover, ReplicationPhase},
 };
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, ServiceId};
 
-use super::{Standbys, choice::is_capable};
+use super::{Standbys, choice::is_capable, failover::check_managers, refusal};
 use crate::{
     constraint,
     spec::supports_platform,
     volumes::{commands::is_unavailable, mounts},
 };
+
+pub(super) const ADD_MANAGERS: &str = "add managers with `rconctl node promote NODE`, or use `failover: lossless`";
 
 /// Returns whether a service asks for a standby.
 ///
@@ -24,11 +26,15 @@ pub fn validate(spec: &v1::ServiceSpec) -> Result<bool, Failure> {
     let refuse = |volume: &v1::VolumeMount, why: &str| {
         Failure::new(FailureKind::InvalidArgument, format!("volume `{}`: {why}", volume.name.escape_debug())).field("--mount")
     };
-    let mut replicated = BTreeSet::new();
+    let (mut replicated, mut failover) = (BTreeSet::new(), None);
     for mount in spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts) {
         let Some(v1::mount::Source::Volume(volume)) = &mount.source else { continue };
-        if volume.replication().map_err(|why| refuse(volume, &why))?.is_none() {
-            continue;
+        let Some(settings) = volume.replication().map_err(|why| refuse(volume, &why))? else { continue };
+        if settings.is_auto() {
+            spec.task.iter().try_for_each(|task| check_fence(&volume.name, task))?;
+        }
+        if *failover.get_or_insert(settings.failover().word()) != settings.failover().word() {
+            return Err(refuse(volume, "the volumes of a service move together, so they need the same `failover`"));
         }
         replicated.insert(&volume.name);
         let varies = volume.name.contains("{{") && [".Node", ".Task.ID", ".Task.Name"].iter().any(|field| volume.name.contains(field));
@@ -51,6 +57,31 @@ pub fn validate(spec: &v1::ServiceSpec) -> Result<bool, Failure> {
         }
         None => Ok(!replicated.is_empty()),
     }
+}
+
+/// Refuses a task that the fence of `failover: auto` would not hold.
+pub(super) fn check_fence(volume: &str, task: &v1::TaskSpec) -> Result<(), Failure> {
+    let Some(container) = &task.container else { return Ok(()) };
+    let administers = |name: &String| matches!(name.to_ascii_uppercase().trim_start_matches("CAP_"), "NET_ADMIN" | "ALL");
+    let what = match &container.security {
+        _ if container.networks.iter().any(|on| on.network == "host") => "the host's network",
+        Some(security) if security.privileged || security.cap_add.iter().any(administers) => "the capability NET_ADMIN",
+        _ => return Ok(()),
+    };
+    let message = format!("volume `{}`: `failover: auto` cannot fence a task that has {what}", volume.escape_debug());
+    Err(Failure::new(FailureKind::InvalidArgument, message).hint("remove that, or use `failover: lossless`").field("--mount"))
+}
+
+/// Checks a specification that turns `failover: auto` on. One that has it stays deployable while a manager is being replaced.
+///
+/// # Errors
+/// When the cluster has too few managers.
+pub fn check_failover(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let is_auto = |spec: &v1::ServiceSpec| {
+        let mut volumes = spec.task.iter().flat_map(v1::TaskSpec::named_volumes);
+        volumes.any(|(_, volume)| matches!(volume.replication(), Ok(Some(settings)) if settings.is_auto()))
+    };
+    if is_auto(spec) && !before.is_some_and(is_auto) { check_managers(state).map_err(|why| refusal(why, ADD_MANAGERS)) } else { Ok(()) }
 }
 
 /// Says where labels, or their removal, will not have the effect that they suggest.
@@ -112,14 +143,23 @@ fn wants_standby(template: &v1::Template) -> bool {
 
 /// The settings of an image with these volumes.
 fn combined(volumes: impl Iterator<Item = v1::ReplicationSettings>) -> Option<v1::ReplicationSettings> {
-    volumes.reduce(|sum, next| v1::ReplicationSettings {
-        size_bytes: sum.size_bytes.saturating_add(next.size_bytes),
-        interval_ms: sum.interval_ms.min(next.interval_ms),
-    })
+    volumes.reduce(|sum, next| v1::ReplicationSettings { size_bytes: sum.size_bytes.saturating_add(next.size_bytes), ..safer(sum, next) })
+}
+
+/// Of each setting, the value that risks less.
+fn safer(one: v1::ReplicationSettings, other: v1::ReplicationSettings) -> v1::ReplicationSettings {
+    let (size_bytes, interval_ms) = (one.size_bytes.max(other.size_bytes), one.interval_ms.min(other.interval_ms));
+    let caution = |settings: &v1::ReplicationSettings| (!settings.is_auto(), settings.failover() == Failover::Manual);
+    let mut safer = v1::ReplicationSettings { size_bytes, interval_ms, ..std::cmp::max_by_key(other, one, caution) };
+    if safer.is_auto() {
+        safer.failover_after_ms = one.silence_limit_ms().max(other.silence_limit_ms());
+        safer.max_loss_ms = one.loss_limit_ms().min(other.loss_limit_ms());
+    }
+    safer
 }
 
 impl Standbys<'_> {
-    /// A record that the labels of the assigned tasks call for. Where they disagree, the larger size and the shorter interval count.
+    /// A record that the labels of the assigned tasks call for. The values are those of their services, which change without a new task.
     pub(super) fn follow_labels(self) -> Option<v1::Replication> {
         let state = self.state;
         let templates = state.templates().filter(|template| wants_standby(template));
@@ -129,10 +169,13 @@ impl Standbys<'_> {
         for (_, task) in services.into_iter().flat_map(|service| state.tasks_of_service(service)) {
             let Some(node) = task.node().filter(|_| task.is_active() && !task.is_meant_to_stop()) else { continue };
             let mut names = Vec::new();
+            let template = state.template_of(task).and_then(|own| mounts::current_template(state, &own.service_name));
+            let latest = template.map(|template| mounts::of_slot(state, template, task.slot, Some(node))).unwrap_or_default();
             for volume in mounts::of_task(state, task) {
-                let Some(asked) = volume.standby else { continue };
+                let Some(own) = volume.standby else { continue };
+                let asked = latest.iter().find(|other| other.name == volume.name).and_then(|other| other.standby).unwrap_or(own);
                 let known = wanted.entry((node, volume.name.clone())).or_insert(asked);
-                (known.size_bytes, known.interval_ms) = (known.size_bytes.max(asked.size_bytes), known.interval_ms.min(asked.interval_ms));
+                *known = safer(*known, asked);
                 names.push(volume.name);
             }
             groups.push((node, names));

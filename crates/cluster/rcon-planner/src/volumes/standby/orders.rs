@@ -1,20 +1,43 @@
 //! What each node is to do with its images.
 
-use rcon_proto::v1::{self, ReplicaAction, ReplicationPhase};
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    replication::MAX_ORDER_IMAGES,
+    v1::{self, ReplicaAction, ReplicationPhase},
+};
 use rcon_types::NodeId;
 
 use super::{
     Standbys,
     slots::{awaits_image, users},
 };
+use crate::volumes::moves::mounting_template;
 
 impl Standbys<'_> {
     /// The orders of a node, by image.
     #[must_use]
     pub fn orders(self, node: NodeId) -> Vec<v1::ReplicaOrder> {
-        let order =
-            |record: &v1::Replication| v1::ReplicaOrder { action: self.action(record, node).into(), replication: Some(record.clone()) };
+        let order = |record: &v1::Replication| {
+            let action = self.action(record, node);
+            let receives = action == ReplicaAction::Receive;
+            v1::ReplicaOrder {
+                action: action.into(),
+                replication: Some(record.clone()),
+                fence: self.fence(record, node).into(),
+                wants_last_snapshot: receives && self.wants_last_snapshot(record),
+                images: if receives { self.container_images(record) } else { Vec::new() },
+            }
+        };
         self.state.replications().filter(|record| record.nodes().any(|other| other == node)).map(order).collect()
+    }
+
+    /// Those of the slots that would start after a promotion.
+    fn container_images(self, record: &v1::Replication) -> Vec<String> {
+        let claims = self.claims(record).filter(|claim| !self.state.is_claim_idle(claim));
+        let containers = claims.filter_map(|claim| mounting_template(self.state, claim)?.task.as_ref()?.container.as_ref());
+        let images: BTreeSet<&String> = containers.map(|container| &container.image).collect();
+        images.into_iter().take(MAX_ORDER_IMAGES).cloned().collect()
     }
 
     fn action(self, record: &v1::Replication, node: NodeId) -> ReplicaAction {
@@ -33,6 +56,7 @@ impl Standbys<'_> {
             _ if record.primary() != Some(node) && is_disposable && (image.is_some_and(stays_empty) || self.has_two_copies(record)) => {
                 ReplicaAction::Discard
             }
+            _ if self.must_set_aside(record, node) => ReplicaAction::SetAside,
             _ if record.primary() != Some(node) => ReplicaAction::Wait,
             ReplicationPhase::Promoting => ReplicaAction::Promote,
             ReplicationPhase::Converting if tasks().all(|task| awaits_image(task, record)) => ReplicaAction::Convert,

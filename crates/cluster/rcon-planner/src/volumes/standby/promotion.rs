@@ -38,7 +38,8 @@ impl Standbys<'_> {
         }
         if old.primary() == Some(node) && is_recorded {
             // The command is repeated, or cancels a hand-over.
-            let cancelled = (old.phase() == ReplicationPhase::HandingOver).then(|| store(self.enter(&old, ReplicationPhase::Active)));
+            let cancelled = (old.phase() == ReplicationPhase::HandingOver || old.awaits_scrub)
+                .then(|| store(self.enter(&old, ReplicationPhase::Active)));
             let mut answer = self.started(&old, node);
             answer.change.replication.iter_mut().for_each(|view| view.standby.clone_from(&view.primary));
             return Ok(Decision { edit: cancelled.unwrap_or_default(), answer });
@@ -82,8 +83,19 @@ impl Standbys<'_> {
         }
         if can_hand_over {
             answer.change.loses_writes = request.accept_loss;
-            let handing_over = v1::Replication { accepts_loss: request.accept_loss, ..self.enter(&record, ReplicationPhase::HandingOver) };
-            return Ok(Decision { edit: store(handing_over), answer });
+            let edit = match (request.accept_loss, old.awaits_scrub && record == old) {
+                (true, _) => store(v1::Replication { accepts_loss: true, ..self.enter(&record, ReplicationPhase::HandingOver) }),
+                // A new step would begin the scrub again.
+                (false, true) => v1::EditVolumes::default(),
+                (false, false) => store(self.begin_hand_over(&record)),
+            };
+            return Ok(Decision { edit, answer });
+        }
+        if self.image(old.id, Some(node)).is_some_and(|image| image.is_damaged) && !request.accept_loss {
+            return Err(refusal(format!("the copy of volume `{name}` on node {target} has blocks that cannot be read"), ACCEPT_LOSS));
+        }
+        if is_recorded && record == old && self.last_snapshot(&old).is_some() {
+            return Ok(Decision { edit: self.switch(&old, node, snapshot, old.primary()), answer });
         }
         // Where history was lost, the last primary may be any host that does not answer.
         answer.change.needs_confirmation = !is_up || !is_recorded || old.phase() == ReplicationPhase::InDoubt;
@@ -108,7 +120,7 @@ impl Standbys<'_> {
         let is_due = |record: &&v1::Replication| {
             let hands_over = request.is_move && !decision.answer.awaits_snapshot && record.standby() == decision.answer.primary;
             // A primary without space takes no snapshot but its last.
-            hands_over && record.phase() == ReplicationPhase::Active && !self.has_faulty_primary(record)
+            hands_over && record.phase() == ReplicationPhase::Active && !record.awaits_scrub && !self.has_faulty_primary(record)
         };
         let Some(record) = self.state.replication(decision.answer.id).filter(is_due) else { return Ok(decision) };
         let Some(point) = self.recovery_point(record).filter(|point| self.now_ms.saturating_sub(point.taken_ms) > GRACE_MS) else {
@@ -119,6 +131,26 @@ impl Standbys<'_> {
         let is_sending = taken.is_some_and(|taken| taken.position() > point.position()) && self.error(record).is_none();
         let edit = if is_sending { v1::EditVolumes::default() } else { store(self.enter(record, ReplicationPhase::Active)) };
         Ok(Decision { edit, answer: Started { awaits_snapshot: true, outdated: Some(point.clone()), ..decision.answer } })
+    }
+
+    /// The node of a request for all volumes of one node, and a request for each image whose primary that is.
+    ///
+    /// # Errors
+    /// When there is no such node.
+    pub fn promotions_from(self, request: &v1::PromoteNodeVolumesRequest) -> Result<(NodeId, Vec<v1::PromoteVolumeRequest>), Failure> {
+        let v1::PromoteNodeVolumesRequest { dry_run, host_is_off, accept_loss, .. } = *request;
+        // A node that was removed is known by the host name in its copies.
+        let removed = || {
+            let mut copies = self.state.replications().flat_map(|record| self.copies(record));
+            copies.find(|copy| copy.hostname == request.from_node).and_then(v1::VolumeCopy::node)
+        };
+        let node = self.state.node_by_reference(&request.from_node).map(|(id, _)| id).or_else(|failure| removed().ok_or(failure))?;
+        let records = self.state.replications().filter(|record| record.primary() == Some(node) && !self.copies(record).is_empty());
+        let single = |record| {
+            let (volume, from_node) = (first_volume(record).to_owned(), request.from_node.clone());
+            v1::PromoteVolumeRequest { volume, from_node, dry_run, host_is_off, accept_loss, ..Default::default() }
+        };
+        Ok((node, records.map(single).collect()))
     }
 
     /// The refusal to promote an empty standby. It names the former standby with the newest snapshot.
@@ -231,7 +263,8 @@ impl Standbys<'_> {
     ) -> v1::EditVolumes {
         let state = self.state;
         let mut record = with_nodes(self.enter(old, ReplicationPhase::Promoting), Some(node), standby);
-        (record.term, record.promoted) = (self.next_term(old), Some(snapshot.clone()));
+        (record.term, record.promoted) = (self.next_term(old), Some(v1::ReplicaSnapshot { sealed_step: None, ..snapshot.clone() }));
+        record.awaits_lease |= old.arming() == v1::Arming::Armed && standby.is_none();
         record.volumes.retain(|name| snapshot.volumes.contains(name));
         let (copies, mut edit) = (self.copies(old), v1::EditVolumes::default());
         for name in &record.volumes {

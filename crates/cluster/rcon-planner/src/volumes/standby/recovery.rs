@@ -70,7 +70,8 @@ impl Standbys<'_> {
         known.former_ids.extend(unknown.map(rcon_proto::convert::id_bytes));
         let is_plain = |copy: &&v1::VolumeCopy| copy.used && !is_unavailable(self.state, copy);
         let phase = match live[..] {
-            [(node, image)] if !image.sealed && record.primary() == Some(node) => {
+            // If it was sealed in this very step, only the recorded standby could have been promoted, and that has reported.
+            [(node, image)] if (!image.sealed || image.is_sealed_in(record)) && record.primary() == Some(node) => {
                 (known.term, known.volumes) = (term, image.live_volumes.clone());
                 ReplicationPhase::Active
             }

@@ -1,9 +1,9 @@
 //! The leader's next write: it ends the phases that nodes have answered, chooses standbys, and hands over from drained nodes.
 
-use rcon_proto::v1::{self, ReplicaAction, ReplicationPhase};
+use rcon_proto::v1::{self, Failover, ReplicaAction, ReplicationPhase};
 use rcon_types::NodeId;
 
-use super::{GRACE_MS, Standbys, detached, host, slots::users, store, with_nodes};
+use super::{GRACE_MS, Standbys, detached, slots::users, store, with_nodes};
 
 impl Standbys<'_> {
     /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`]. `None` while there is nothing to do.
@@ -24,7 +24,10 @@ impl Standbys<'_> {
             _ if self.state.is_replication_unconfirmed(record) => self.confirm(record),
             ReplicationPhase::InDoubt => self.resolve_doubt(record).map(store),
             _ if self.has_later_term(record) => Some(store(self.enter(record, ReplicationPhase::InDoubt))),
-            ReplicationPhase::Active => self.without_removed_volumes(record, primary).or_else(|| self.maintain(record, primary)).map(store),
+            ReplicationPhase::Active => self.supervise(record).or_else(|| {
+                let scrubbed = || record.awaits_scrub.then(|| self.after_scrub(record))?;
+                self.without_removed_volumes(record, primary).or_else(scrubbed).or_else(|| self.maintain(record, primary)).map(store)
+            }),
             ReplicationPhase::Converting => self.after_conversion(record).map(store),
             ReplicationPhase::HandingOver => self.after_hand_over(record),
             ReplicationPhase::Promoting => {
@@ -38,11 +41,6 @@ impl Standbys<'_> {
             },
             ReplicationPhase::Ended => None,
         }
-    }
-
-    /// Lets the slots run on the primary again.
-    fn abandon(self, record: &v1::Replication, why: &str) -> v1::Replication {
-        v1::Replication { failure: why.to_owned(), ..self.enter(record, ReplicationPhase::Active) }
     }
 
     /// A conversion that fails is given up once the tasks that waited for it have failed with its error.
@@ -65,29 +63,6 @@ impl Standbys<'_> {
         })
     }
 
-    fn after_hand_over(self, record: &v1::Replication) -> Option<v1::EditVolumes> {
-        let abandon = |why: &str| Some(store(self.abandon(record, why)));
-        if let Some(node) = [record.primary(), record.standby()].into_iter().find(|node| !self.is_ready(*node)) {
-            return abandon(&format!("node {} is down", host(self.state, record, node)));
-        }
-        let (image, standby) = (self.answer(record, ReplicaAction::HandOver)?, record.standby()?);
-        if users(self.state, record).next().is_some() || (!image.done && image.error.is_empty()) {
-            return None;
-        }
-        if let Err(why) = self.check_names(record, standby) {
-            return abandon(&format!("node {}: {why}", host(self.state, record, Some(standby))));
-        }
-        match (image.newest.as_ref().filter(|last| image.done && image.sealed && !last.incomplete), self.recovery_point(record)) {
-            (Some(last), _) => Some(self.switch(record, standby, last, record.primary())),
-            (None, _) if record.accepts_loss && image.in_use => {
-                abandon(&format!("a container still uses it on node {}", host(self.state, record, record.primary())))
-            }
-            (None, Some(point)) if record.accepts_loss => Some(self.switch(record, standby, point, None)),
-            (None, _) if image.done => abandon("its last snapshot is incomplete"),
-            (None, _) => abandon(&image.error),
-        }
-    }
-
     /// Volumes that were removed after their services leave the record, and the standby goes with the last one. If the whole image has
     /// disappeared instead, or a lost volume was forgotten, the standby stays.
     /// A copy that is not used yet and is not in the image is a new volume of the same name.
@@ -107,7 +82,8 @@ impl Standbys<'_> {
     fn maintain(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {
         // A primary that cannot send gains nothing from another standby.
         self.image(record.id, Some(primary))
-            .filter(|image| self.is_ready(Some(primary)) && !self.lacks_copy(record) && !image.live_volumes.is_empty())?;
+            .filter(|image| self.is_ready(Some(primary)) && !self.lacks_copy(record) && !image.live_volumes.is_empty())
+            .filter(|image| !image.is_leaving && !image.is_broken)?;
         if self.copies(record).is_empty() {
             // The task for which the image was made has never started. Its space is freed.
             let is_unused = |name: &String| self.state.reported_volume(name, primary).is_some_and(|volume| !volume.has_data());
@@ -119,11 +95,13 @@ impl Standbys<'_> {
             return Some(with_nodes(self.abandon(record, &record.failure), Some(primary), standby));
         }
         let must_leave = self.is_drained(Some(primary))
+            && !record.awaits_scrub
+            && record.settings.unwrap_or_default().failover() != Failover::Manual
             && self.claims_left_behind(record).is_empty()
             && (record.failure.is_empty() || self.has_lasted(record, GRACE_MS))
             && self.recovery_point(record).is_some_and(|point| !point.incomplete)
             && self.check_destination(record, standby?).is_ok();
-        must_leave.then(|| self.enter(record, ReplicationPhase::HandingOver))
+        must_leave.then(|| self.begin_hand_over(record))
     }
 
     /// Forgets the nodes that have deleted their images, and a record that has none left. A node may still be acting on its last order

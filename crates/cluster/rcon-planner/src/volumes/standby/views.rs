@@ -2,16 +2,19 @@
 
 use rcon_proto::{
     convert::id_bytes,
-    v1::{self, ReplicationPhase},
+    v1::{self, Failover, ReplicationPhase},
 };
+use rcon_types::NodeId;
 
-use super::{GRACE_MS, Standbys, first_volume, host, slots, with_nodes};
-use crate::volumes::recorded_copies;
+use super::{GRACE_MS, Standbys, failover::HOLD_DOWN_MS, first_volume, host, slots, with_nodes};
+use crate::volumes::{node_name, recorded_copies};
 
 /// The most nodes of which a message says why they cannot be the standby.
 const EXPLAINED_NODES: usize = 3;
 /// How long the first snapshot, which has all files, may take without being a problem.
 const FIRST_COPY_MS: u64 = 3_600_000;
+/// How long an automatic failover is shown.
+const NOTICE_MS: u64 = 7 * 86_400_000;
 
 impl Standbys<'_> {
     /// The replications that have a primary.
@@ -43,6 +46,8 @@ impl Standbys<'_> {
                 }
                 let lag = view.lag_ms.map_or_else(|| "no snapshot yet".to_owned(), |lag_ms| format!("{} behind", age(lag_ms)));
                 let mut words = vec![if is_current { "standby" } else { "former standby" }, lag.as_str()];
+                words.extend(view.armed.then_some("armed"));
+                words.extend(self.image(record.id, Some(node)).is_some_and(|image| image.is_damaged).then_some("damaged"));
                 words.extend(view.incomplete.then_some("incomplete"));
                 words.extend((!self.is_ready(Some(node))).then_some("node down"));
                 rows.extend(record.volumes.iter().filter(|volume| name.is_empty() || *volume == name).map(|volume| v1::VolumeView {
@@ -86,7 +91,13 @@ impl Standbys<'_> {
     pub(super) fn view_at(self, record: &v1::Replication, point: Option<&v1::ReplicaSnapshot>) -> v1::ReplicationView {
         let (problem, remedy) = self.problem(record, point).unwrap_or_default();
         let (size_bytes, used_bytes) = self.image(record.id, record.primary()).map_or((0, 0), |image| (image.size_bytes, image.used_bytes));
+        let (armed, (notice, notice_remedy)) = (self.is_armed(record), self.notice(record).unwrap_or_default());
+        let is_moving = armed || (self.last_snapshot(record).is_some() && self.accepts_last_snapshot(record));
         v1::ReplicationView {
+            armed,
+            awaits_operator: !self.is_ready(record.primary()) && !is_moving,
+            notice,
+            notice_remedy,
             volumes: record.volumes.clone(),
             settings: record.settings,
             phase: record.phase,
@@ -100,6 +111,25 @@ impl Standbys<'_> {
             size_bytes,
             used_bytes,
         }
+    }
+
+    /// Tells of a recent automatic failover, and of the copy that it replaced.
+    fn notice(self, record: &v1::Replication) -> Option<(String, String)> {
+        let last = record.last_failover.as_ref().filter(|last| !last.acknowledged && self.now_ms < last.time_ms + NOTICE_MS)?;
+        let name = first_volume(record);
+        let former = node_name(self.state, name, NodeId::from_slice(&last.former_primary_id).ok()?);
+        let [ago, behind] = [self.now_ms.saturating_sub(last.time_ms), last.time_ms.saturating_sub(last.recovery_point_ms)].map(age);
+        let held = if self.is_held_down(record) {
+            format!(", and does not fail over again for {}", age(last.time_ms + HOLD_DOWN_MS - self.now_ms))
+        } else {
+            String::new()
+        };
+        let notice = format!("volume `{name}` failed over from node {former} {ago} ago, to a snapshot from {behind} before that{held}");
+        let remedy = format!(
+            "once it is back, node {former} keeps any later writes in volume `{}`; acknowledge this with `rconctl volume replicate --rearm {name}`",
+            last.kept_name(name)
+        );
+        Some((notice, remedy))
     }
 
     fn problem(self, record: &v1::Replication, point: Option<&v1::ReplicaSnapshot>) -> Option<(String, String)> {
@@ -130,6 +160,9 @@ impl Standbys<'_> {
             (format!("the standby of volume `{name}` is on node {standby}, which is down"), format!("start that node, or {another}"))
         } else if let Some(error) = self.error(record) {
             (format!("the replication of volume `{name}` fails on {error}"), format!("remove the cause, or {another}"))
+        } else if self.image(record.id, record.standby()).is_some_and(|image| image.is_damaged) {
+            let remedy = format!("the primary is sending it again; check the disk of node {standby}, or {another}");
+            (format!("the standby of volume `{name}` on node {standby} has blocks that cannot be read"), remedy)
         } else if point.is_some_and(|point| point.incomplete) {
             let remedy = "replace the btrfs subvolumes inside the volume with directories".to_owned();
             (format!("the standby of volume `{name}` is incomplete: snapshots omit nested subvolumes"), remedy)
@@ -154,8 +187,9 @@ impl Standbys<'_> {
         if !self.is_drained(record.primary()) {
             // After a hand-over, the old primary needs a moment to remove its volumes.
             let drained = || self.is_drained(Some(node)).then(|| "it is drained".to_owned());
-            let why = self.check_promotable(record, node).err().or_else(drained).filter(|_| self.has_lasted(record, GRACE_MS))?;
-            return Some((format!("the standby of volume `{name}` on node {standby} cannot take over: {why}"), remedy));
+            let why = self.check_promotable(record, node).and_then(|()| self.check_contents(record)).err().or_else(drained);
+            let problem = why.map(|why| format!("the standby of volume `{name}` on node {standby} cannot take over: {why}"));
+            return Some((problem.or_else(|| self.why_disarmed(record)).filter(|_| self.has_lasted(record, GRACE_MS))?, remedy));
         }
         let (why, remedy) = match (self.check_destination(record, node), self.claims_left_behind(record).first()) {
             (Err(why), _) => (format!("node {standby} cannot take it: {why}"), remedy),
@@ -163,10 +197,21 @@ impl Standbys<'_> {
                 format!("slot {} also needs volume `{}`", claim.slot_name(), claim.name),
                 format!("run `rconctl volume move {name} {standby}`, then {}", crate::volumes::commands::relocation(&claim.name, &standby)),
             ),
+            _ if record.settings.unwrap_or_default().failover() == Failover::Manual => {
+                ("it has `failover: manual`".to_owned(), format!("run `rconctl volume move {name} {standby}`"))
+            }
             _ if record.failure.is_empty() => return None,
             _ => (record.failure.clone(), remedy),
         };
         Some((format!("volume `{name}` cannot leave the drained node {source}: {why}"), remedy))
+    }
+
+    /// Why `failover: auto` is not in force, other than for a moment or after a failover.
+    fn why_disarmed(self, record: &v1::Replication) -> Option<String> {
+        let primary = self.image(record.id, record.primary()).filter(|_| record.settings.unwrap_or_default().is_auto())?;
+        let own = || Some(primary.disarm_reason.clone()).filter(|why| !why.is_empty());
+        let why = self.check_arming(record).err().or_else(own)?;
+        Some(format!("volume `{}` would not fail over: {why}", first_volume(record)))
     }
 
     pub(super) fn why_no_standby(self, record: &v1::Replication) -> String {

@@ -17,17 +17,22 @@ impl World {
 
     /// Lets 80 seconds pass.
     #[track_caller]
-    fn expect(&mut self, writers: &[u16], roles: (u16, u16)) {
+    pub(super) fn expect(&mut self, writers: &[u16], roles: (u16, u16)) {
         (0..80).try_for_each(|_| self.step(false)).unwrap();
         assert_eq!((&self.writers()[..], self.roles()), (writers, roles), "{}", self.describe());
     }
 
     #[track_caller]
-    fn expect_problem(&self, text: &str) {
+    pub(super) fn expect_problem(&self, text: &str) {
         assert!(self.standbys().views()[0].problem.contains(text), "{}", self.describe());
     }
 
-    fn set_availability(&mut self, number: u16, availability: Availability) {
+    #[track_caller]
+    pub(super) fn expect_no_problem(&self) {
+        assert_eq!(self.standbys().views()[0].problem, "", "{}", self.describe());
+    }
+
+    pub(super) fn set_availability(&mut self, number: u16, availability: Availability) {
         self.log.edit_node(number, |node| node.set_availability(availability));
     }
 
@@ -315,9 +320,8 @@ fn a_drain_replaces_a_standby_that_cannot_take_over() {
     world.expect_problem("cannot take over: it is drained");
     world.set_availability(3, Availability::Pause);
     world.set_availability(1, Availability::Drain);
-    world.expect(&[], (1, 2));
+    world.expect(&[1], (1, 2));
     world.expect_problem("node h2 cannot take it");
-    assert!(world.pending_reason().contains("wait until the volume has moved to its standby"), "{}", world.describe());
     world.set_availability(3, Availability::Active);
     world.expect(&[3], (3, 1));
 }
@@ -329,7 +333,7 @@ fn a_drain_does_not_part_the_volumes_of_a_slot() {
     world.log.change(ServiceChange::Update, spec.into());
     world.expect(&[1], (1, 2));
     world.set_availability(1, Availability::Drain);
-    world.expect(&[], (1, 2));
+    world.expect(&[1], (1, 2));
     world.expect_problem("also needs volume `seed`");
     world.set_availability(1, Availability::Active);
     world.expect(&[1], (1, 2));

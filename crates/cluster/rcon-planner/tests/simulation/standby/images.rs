@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rcon_proto::v1::{self, ReplicaAction};
 use rcon_types::NodeId;
 
-use super::{Bug, world::VOLUME};
+use super::{Bug, leases::Memory, world::VOLUME};
 use crate::{
     harness::log::node_id,
     simulation::host::{Files, Host, Volume},
@@ -19,6 +19,21 @@ pub struct Node {
     pub failing: Vec<ReplicaAction>,
     /// A container that is no task has the volume mounted.
     pub has_standalone_user: bool,
+    /// A scrub finds it, and the primary does not repair it.
+    pub has_bad_block: bool,
+    /// Its monotonic clock, and how far that advances in a second.
+    pub clock_ms: u64,
+    pub rate_ms: u64,
+    pub reaches_peers: bool,
+    /// The daemon does nothing, while its containers and the kernel go on.
+    pub is_paused: bool,
+    /// When the fence of its container closes.
+    pub fence: Option<u64>,
+    /// The seconds until a host that shuts down is off.
+    pub off_in: Option<u64>,
+    /// How many old copies it has kept under another name.
+    pub set_aside: u64,
+    pub memory: Memory,
 }
 
 #[derive(Default)]
@@ -36,9 +51,39 @@ pub struct Stream {
     pub to: NodeId,
     pub snapshot: v1::ReplicaSnapshot,
     pub files: Option<Files>,
+    /// When it was taken, by the sender's clock.
+    pub clock_ms: u64,
 }
 
 impl Node {
+    pub fn new(host: Host, rate_ms: u64) -> Self {
+        Self {
+            host,
+            orders: Vec::new(),
+            images: BTreeMap::new(),
+            failing: Vec::new(),
+            has_standalone_user: false,
+            has_bad_block: false,
+            clock_ms: 0,
+            rate_ms,
+            reaches_peers: true,
+            is_paused: false,
+            fence: None,
+            off_in: None,
+            set_aside: 0,
+            memory: Memory::default(),
+        }
+    }
+
+    /// Loses what the daemon has only in memory.
+    pub fn forget(&mut self) {
+        (self.orders, self.memory, self.host.serves_image, self.is_paused) = (Vec::new(), Memory::default(), false, false);
+        for Image { status, .. } in self.images.values_mut() {
+            (status.has_lease, status.fenced_step, status.primary_is_silent, status.is_leaving, status.scrubbed_step) = Default::default();
+            status.disarm_reason.clear();
+        }
+    }
+
     /// Acts on all orders, and returns what it sends.
     pub fn follow_orders(&mut self, now_ms: u64, is_due: bool, bug: Option<Bug>) -> Vec<Stream> {
         let mut streams = Vec::new();
@@ -55,16 +100,25 @@ impl Node {
             let status = &mut image.status;
             status.done &= (status.step, status.action) == (record.step, order.action);
             (status.id, status.step, status.action) = (record.id, record.step, order.action);
-            let outcome = order.check(status).and_then(|()| self.act(&order, &mut image, now_ms));
+            let is_leaving = action == ReplicaAction::Serve && self.memory.is_leaving && !status.live_volumes.is_empty();
+            if action == ReplicaAction::Serve && bug == Some(Bug::WritesAfterLastSnapshot) && !is_leaving {
+                status.sealed = false;
+            }
+            let outcome = if is_leaving {
+                self.host.workers.values_mut().for_each(|worker| worker.exit(143, now_ms));
+                Ok(())
+            } else {
+                order.check(status).and_then(|()| self.act(&order, &mut image, now_ms, bug))
+            };
             image.status.error = outcome.err().unwrap_or_default().to_owned();
-            let is_last = action == ReplicaAction::HandOver && !image.status.done;
+            let is_last = is_leaving || (action == ReplicaAction::HandOver && !image.status.done);
             if outcome.is_ok() && (is_last || (action == ReplicaAction::Serve && is_due)) {
                 if !(is_last && bug == Some(Bug::SendsNoLastSnapshot)) {
                     image.files = self.host.volumes[VOLUME].files;
                 }
                 let number = image.status.newest.as_ref().map_or(1, |newest| newest.number + 1);
-                let snapshot =
-                    v1::ReplicaSnapshot { term: record.term, number, taken_ms: now_ms, volumes: record.volumes.clone(), incomplete: false };
+                let (volumes, sealed_step) = (record.volumes.clone(), record.step.filter(|_| is_last));
+                let snapshot = v1::ReplicaSnapshot { term: record.term, number, taken_ms: now_ms, volumes, incomplete: false, sealed_step };
                 (image.status.newest, image.status.sealed) = (Some(snapshot.clone()), is_last);
                 streams.extend(record.standby().map(|to| Stream {
                     id: record.id,
@@ -72,6 +126,7 @@ impl Node {
                     to,
                     snapshot,
                     files: image.files,
+                    clock_ms: self.clock_ms,
                 }));
             }
             if outcome.is_err() || action != ReplicaAction::Discard {
@@ -85,9 +140,25 @@ impl Node {
         streams
     }
 
-    fn act(&mut self, order: &v1::ReplicaOrder, image: &mut Image, now_ms: u64) -> Result<(), &'static str> {
+    fn act(&mut self, order: &v1::ReplicaOrder, image: &mut Image, now_ms: u64, bug: Option<Bug>) -> Result<(), &'static str> {
         let (record, status, host) = (order.replication.as_ref().unwrap(), &mut image.status, &mut self.host);
         let is_live = !status.live_volumes.is_empty();
+        let is_leased = self.memory.grants.get(&record.id).is_none_or(|grants| grants.wait_ms(record, self.clock_ms) > 0);
+        match order.action() {
+            ReplicaAction::Promote if record.awaits_lease && is_leased && bug != Some(Bug::PromotesDuringTheLease) => return Ok(()),
+            ReplicaAction::SetAside => {
+                if is_live && host.remove_volume(VOLUME) {
+                    (status.live_volumes, status.sealed, status.done) = (Vec::new(), false, true);
+                    self.set_aside += 1;
+                }
+                return Ok(());
+            }
+            ReplicaAction::Receive if record.awaits_scrub || status.is_damaged => {
+                status.is_damaged = self.has_bad_block;
+                status.scrubbed_step = record.step.filter(|_| record.awaits_scrub && !self.has_bad_block);
+            }
+            _ => {}
+        }
         (status.term, status.settings) = (record.term, record.settings);
         match order.action() {
             action if self.failing.contains(&action) => return Err("no space left on device"),
@@ -110,7 +181,7 @@ impl Node {
             }
             ReplicaAction::Receive if is_live && !host.remove_volume(VOLUME) => return Err("a container has the volume"),
             ReplicaAction::Receive | ReplicaAction::Revert => (status.live_volumes, status.sealed) = (Vec::new(), false),
-            ReplicaAction::Promote | ReplicaAction::Discard | ReplicaAction::Wait => {}
+            ReplicaAction::Promote | ReplicaAction::Discard | ReplicaAction::Wait | ReplicaAction::SetAside => {}
         }
         status.done = true;
         Ok(())
