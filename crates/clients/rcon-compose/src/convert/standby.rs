@@ -1,7 +1,7 @@
 //! `x-rcon` of a volume: its standby, which reaches the managers as labels of each mount.
 
 use rcon_proto::{
-    replication::{INTERVAL_LABEL, SIZE_LABEL, STANDBY_LABEL},
+    replication::{FAILOVER_AFTER_LABEL, FAILOVER_LABEL, INTERVAL_LABEL, MAX_LOSS_LABEL, SIZE_LABEL, STANDBY_LABEL},
     v1,
 };
 
@@ -9,7 +9,15 @@ use super::field::Field;
 use crate::node::Node;
 
 pub const HINT: &str = "write `x-rcon: {standby: 1, size: 20G}` in the volume's entry under the top-level `volumes`";
-const KEYS: [(&str, &str); 3] = [("standby", STANDBY_LABEL), ("size", SIZE_LABEL), ("interval", INTERVAL_LABEL)];
+const AUTO_HINT: &str = "for example: `x-rcon: {standby: 1, size: 20G, interval: 10s, failover: auto, failover_after: 3m, max_loss: 1m}`";
+const KEYS: [(&str, &str); 6] = [
+    ("standby", STANDBY_LABEL),
+    ("size", SIZE_LABEL),
+    ("interval", INTERVAL_LABEL),
+    ("failover", FAILOVER_LABEL),
+    ("failover_after", FAILOVER_AFTER_LABEL),
+    ("max_loss", MAX_LOSS_LABEL),
+];
 
 /// Adds the settings in a volume's definition to one of its mounts.
 pub fn apply(definition: Field<'_>, volume: &mut v1::VolumeMount) {
@@ -20,9 +28,12 @@ pub fn apply(definition: Field<'_>, volume: &mut v1::VolumeMount) {
             extensions.get(key).error(format!("the label `{label}` sets this too"), "remove the label");
         }
     }
-    if let Err(reason) = volume.replication() {
-        extensions.error(reason, HINT);
-    }
+    let Err(reason) = volume.replication() else { return };
+    // The delays are checked against the other keys, so the error is at the last key that it names.
+    let is_named = |(key, label): &&(&str, &str)| (reason.contains(key) || reason.contains(label)) && extensions.peek(key).is_some();
+    let field = KEYS[1..].iter().rfind(is_named).map_or(extensions, |(key, _)| extensions.get(key));
+    let hint = if reason.contains("after") || reason.contains("loss") { AUTO_HINT } else { HINT };
+    field.error(reason, hint);
 }
 
 pub fn is_label(label: &str) -> bool {
@@ -31,11 +42,13 @@ pub fn is_label(label: &str) -> bool {
 
 /// Whether an extension asks for a standby.
 pub fn is_requested(key: &str, value: &Node) -> bool {
-    key.starts_with("x-") && (key.ends_with("standby") || value.get("standby").is_some())
+    let asks_for_failover = key == "x-failover" || (key == "x-rcon" && value.get("failover").is_some());
+    asks_for_failover || (key.starts_with("x-") && (key.ends_with("standby") || value.get("standby").is_some()))
 }
 
 /// The labels of a service or its containers accept any key, and give no volume a standby.
 pub fn refuse_misplaced(service: Field<'_>) {
-    let labels = [service, service.get("deploy")].map(|owner| owner.get("labels").get(STANDBY_LABEL));
-    labels.into_iter().filter(|label| label.is_present()).for_each(|label| label.error("a standby has no effect here", HINT));
+    let owners = [service, service.get("deploy")].into_iter();
+    let labels = owners.flat_map(|owner| [STANDBY_LABEL, FAILOVER_LABEL].map(|label| owner.get("labels").get(label)));
+    labels.filter(|label| label.is_present()).for_each(|label| label.error("a standby has no effect here", HINT));
 }

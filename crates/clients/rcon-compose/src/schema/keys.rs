@@ -184,7 +184,15 @@ const VOLUME_DEFINITION: Kind = Object(&[
     ("external", EXTERNAL),
     ("labels", Pairs),
     ("x-cluster-spec", CLUSTER_VOLUME),
-    ("x-rcon", Object(&[("standby", NotNull(&INTEGER)), ("size", Scalar(scalars::size_as_written)), ("interval", DURATION)])),
+    (
+        "x-rcon",
+        Object(&[
+            ("standby", NotNull(&INTEGER)),
+            ("size", Scalar(scalars::size_as_written)),
+            ("interval failover_after max_loss", DURATION),
+            ("failover", Choice(&["lossless", "auto", "manual"])),
+        ]),
+    ),
 ]);
 
 /// Docker's extension for CSI volumes.

@@ -13,7 +13,9 @@ pub fn hint(value: &Node) -> Option<String> {
     let is_top_level = |name: &str| entries(&FILE).any(|(known, _)| known == name);
     let is_service = value.get("image").or(value.get("build")).is_some();
     let (owner, kind) = match parents {
-        ["services", _, ..] if key == "standby" && !is_service => return Some(crate::convert::standby::HINT.to_owned()),
+        ["services", _, ..] if matches!(key, "standby" | "failover" | "failover_after" | "max_loss") && !is_service => {
+            return Some(crate::convert::standby::HINT.to_owned());
+        }
         ["services", section] if is_top_level(section) && !is_in_service(key) => {
             return Some(format!("`{section}` is read as the name of a service; to define {section}, remove its indentation"));
         }
