@@ -76,24 +76,51 @@ pub async fn run(shared: Arc<Shared>) {
     loop {
         revisions.mark_unchanged();
         table.mark_unchanged();
-        let (reports, state) = (shared.replicas.reports().unwrap_or_default(), shared.replica.state());
-        let edit = standbys(&state, &reports).next_edit();
-        let has_timers = edit.is_some() || state.replications().next().is_some();
-        if let Some(edit) = edit {
-            let records = edit.replications.clone();
-            let change = Change::new(vec![v1::op::Op::EditVolumes(edit)]).relying_on(ObjectKey::Volumes);
-            match shared.replica.propose(change, &state).await {
-                Ok(_) => records.iter().for_each(log),
-                Err(failure) => tracing::debug!(%failure, "could not store the next step of a standby"),
-            }
-        }
-        drop((reports, state));
+        let has_timers = advance_each(&shared).await || shared.replica.state().replications().next().is_some();
         sleep(REPLICA_PAUSE).await;
         tokio::select! {
             changed = revisions.changed() => if changed.is_err() { return },
             _ = table.changed() => {}
             () = sleep(BEAT), if has_timers => {}
         }
+    }
+}
+
+/// Proposes at most one step of each replication, without pauses, so that none waits for another. Returns whether there was any.
+async fn advance_each(shared: &Shared) -> bool {
+    let mut tried = BTreeSet::new();
+    loop {
+        let (reports, state) = (shared.replicas.reports().unwrap_or_default(), shared.replica.state());
+        let Some(edit) = standbys(&state, &reports).next_edit_except(&tried) else { return !tried.is_empty() };
+        let (records, count) = (edit.replications.clone(), tried.len());
+        tried.extend(records.iter().map(|record| record.id).chain(edit.removed_replications.iter().copied()));
+        let change = Change::new(vec![v1::op::Op::EditVolumes(edit)]).relying_on(ObjectKey::Volumes);
+        match shared.replica.propose(change, &state).await {
+            Ok(_) => records.iter().for_each(|record| log_step(state.replication(record.id), record, &reports)),
+            Err(failure) => tracing::debug!(%failure, "could not store the next step of a standby"),
+        }
+        if tried.len() == count {
+            return true;
+        }
+    }
+}
+
+fn log_step(before: Option<&v1::Replication>, record: &v1::Replication, reports: &Reports) {
+    let Some(before) = before else { return log(record) };
+    let (volumes, from, to) = (&record.volumes, before.primary(), record.primary());
+    if let Some(failover) = record.last_failover.as_ref().filter(|_| record.last_failover != before.last_failover && from != to) {
+        let recovery_point_ms = failover.recovery_point_ms;
+        tracing::warn!(?volumes, ?from, ?to, recovery_point_ms, "a volume fails over; the writes after its recovery point are lost");
+    } else if from != to && to.is_some() {
+        tracing::info!(?volumes, ?from, ?to, "the standby of a volume becomes its primary");
+    } else if record.arming == before.arming {
+        log(record);
+    } else if record.arming() == v1::Arming::Disarmed {
+        let report = from.and_then(|node| reports.get(&node)?.iter().find(|image| image.id == record.id));
+        let reason = report.map(|image| &image.disarm_reason);
+        tracing::warn!(?volumes, ?reason, standby = ?record.standby(), "the automatic failover of a volume is disarmed");
+    } else {
+        tracing::info!(?volumes, arming = ?record.arming(), "the arming of a volume changed");
     }
 }
 

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 use rcon_proto::{
     Message as _,
     convert::id_bytes,
-    replication::{MAX_ERROR_BYTES, MAX_IMAGE_VOLUMES, MAX_REPLICAS},
+    replication::{MAX_ERROR_BYTES, MAX_IMAGE_VOLUMES, MAX_ORDER_IMAGES, MAX_REPLICAS},
     v1,
 };
 use rcon_types::{Failure, FailureKind, NodeId, VolumeName};
@@ -52,7 +52,10 @@ fn check(images: &mut [v1::ReplicaStatus]) -> Result<(), Failure> {
         return Err(Failure::new(FailureKind::InvalidArgument, message));
     }
     for image in images {
-        image.error.truncate(image.error.floor_char_boundary(MAX_ERROR_BYTES));
+        image.missing_images.truncate(MAX_ORDER_IMAGES);
+        for text in [&mut image.error, &mut image.disarm_reason].into_iter().chain(&mut image.missing_images) {
+            text.truncate(text.floor_char_boundary(MAX_ERROR_BYTES));
+        }
         image.live_volumes.sort();
     }
     Ok(())
@@ -64,9 +67,12 @@ mod tests {
 
     #[test]
     fn a_report_is_bounded() {
-        let mut images = [v1::ReplicaStatus { error: "€".repeat(MAX_ERROR_BYTES), ..Default::default() }];
+        let long = "€".repeat(MAX_ERROR_BYTES);
+        let missing_images = vec![long.clone(); MAX_ORDER_IMAGES + 1];
+        let mut images = [v1::ReplicaStatus { error: long.clone(), disarm_reason: long, missing_images, ..Default::default() }];
         check(&mut images).unwrap();
-        assert_eq!(images[0].error.len(), MAX_ERROR_BYTES - 1);
+        assert_eq!([&images[0].error, &images[0].disarm_reason, &images[0].missing_images[0]].map(String::len), [MAX_ERROR_BYTES - 1; 3]);
+        assert_eq!(images[0].missing_images.len(), MAX_ORDER_IMAGES);
         assert!(check(&mut vec![images[0].clone(); MAX_REPLICAS + 1]).is_err());
         images[0].live_volumes.push("../data".to_owned());
         assert!(check(&mut images).is_err());
