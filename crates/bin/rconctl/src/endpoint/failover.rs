@@ -129,7 +129,7 @@ pub fn is_for_one_host(mut matches: &ArgMatches) -> bool {
         ["node" | "service" | "stack" | "route" | "certificate" | "secret" | "config", ..]
             | ["swarm", "update" | "ca" | "join-token" | "unlock-key" | "rotate-keys" | "backup"]
             | ["network", "create" | "rm" | "encrypt" | "doctor" | "denied"]
-            | ["volume", "move" | "adopt" | "forget"]
+            | ["volume", "move" | "adopt" | "forget" | "promote" | "replicate"]
             | [.., "ls" | "ps" | "images" | "inspect" | "logs" | "top" | "stats" | "df" | "info" | "events" | "version"]
             | [.., "build" | "pull" | "login" | "dashboard" | "status" | "port-forward"]
     );
@@ -154,7 +154,7 @@ mod tests {
         ] {
             assert!(stays(line), "{line}");
         }
-        for line in ["node rm h1", "service rm web", "ps", "rm --node h2 web", "system prune --node h2"] {
+        for line in ["node rm h1", "service rm web", "ps", "rm --node h2 web", "system prune --node h2", "volume promote --from-node h1"] {
             assert!(!stays(line), "{line}");
         }
     }

@@ -139,6 +139,8 @@ pub const ADOPT_VOLUME: Rule = rule("Services", "AdoptVolume", ADMINISTRATORS);
 pub const REPLICATE_VOLUME: Rule = rule("Services", "ReplicateVolume", ADMINISTRATORS);
 /// Binds the slots of a volume to its standby.
 pub const PROMOTE_VOLUME: Rule = rule("Services", "PromoteVolume", ADMINISTRATORS);
+/// The same for all volumes of a node, whose writers on shared storage then count as stopped.
+pub const PROMOTE_NODE_VOLUMES: Rule = rule("Services", "PromoteNodeVolumes", ADMINISTRATORS);
 /// Lets the slots of a volume start on an empty one.
 pub const FORGET_VOLUME: Rule = rule("Services", "ForgetVolume", ADMINISTRATORS);
 /// Stops the slots of a volume that is to be moved.
@@ -267,6 +269,7 @@ pub const TABLE: &[Rule] = &[
     ADOPT_VOLUME,
     REPLICATE_VOLUME,
     PROMOTE_VOLUME,
+    PROMOTE_NODE_VOLUMES,
     FORGET_VOLUME,
     BEGIN_VOLUME_MOVE,
     END_VOLUME_MOVE,

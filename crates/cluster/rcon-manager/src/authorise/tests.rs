@@ -49,6 +49,7 @@ const EXPECTED: &str = "
     Services.AdoptVolume            x x - - - - - - - -
     Services.ReplicateVolume        x x - - - - - - - -
     Services.PromoteVolume          x x - - - - - - - -
+    Services.PromoteNodeVolumes     x x - - - - - - - -
     Services.ForgetVolume           x x - - - - - - - -
     Services.BeginVolumeMove        x x - - - - - - - -
     Services.EndVolumeMove          x x - - - - - - - -

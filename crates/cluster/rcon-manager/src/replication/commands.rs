@@ -25,10 +25,16 @@ pub async fn replicate(shared: &Shared, request: &v1::ReplicateVolumeRequest) ->
 
 /// Returns when the slots can start on the new primary.
 pub async fn promote(shared: &Shared, request: &v1::PromoteVolumeRequest) -> Result<v1::ReplicationChange, Failure> {
-    let mut started = start(shared, request.dry_run, |standbys| standbys.catch_up_or_promote(request)).await?;
-    if request.dry_run {
-        return Ok(started.change);
-    }
+    let started = start(shared, request.dry_run, |standbys| standbys.catch_up_or_promote(request)).await?;
+    if request.dry_run { Ok(started.change) } else { complete(shared, request, started).await }
+}
+
+/// Waits for a promotion that has begun.
+pub(super) async fn complete(
+    shared: &Shared,
+    request: &v1::PromoteVolumeRequest,
+    mut started: Started,
+) -> Result<v1::ReplicationChange, Failure> {
     loop {
         finish(shared, &started).await?;
         if !started.awaits_snapshot {
@@ -38,7 +44,7 @@ pub async fn promote(shared: &Shared, request: &v1::PromoteVolumeRequest) -> Res
     }
 }
 
-async fn start(
+pub(super) async fn start(
     shared: &Shared,
     dry_run: bool,
     decide: impl Fn(Standbys<'_>) -> Result<Decision<Started>, Failure>,

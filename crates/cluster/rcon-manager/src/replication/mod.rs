@@ -2,6 +2,7 @@
 
 pub mod commands;
 pub mod leader;
+pub mod node_promotion;
 pub mod sync;
 
 use rcon_planner::volumes::standby::{Reports, Standbys};

@@ -11,6 +11,7 @@ pub mod inspect;
 mod ls;
 mod node;
 mod promote;
+mod promote_node;
 mod prune;
 mod relocate;
 mod replicate;
@@ -46,7 +47,7 @@ pub enum Volume {
     Move(relocate::Args),
     /// Keep a standby copy of a volume on another node, or stop doing so
     Replicate(replicate::Args),
-    /// Run the services of a volume on its standby
+    /// Run the services of a volume, or of all volumes of a node, on the standby
     Promote(promote::Args),
     /// Make a node's copy of a volume the one that services use
     Adopt(adopt::Args),

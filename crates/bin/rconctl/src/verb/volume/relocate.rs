@@ -26,7 +26,7 @@ pub const STALL: Duration = Duration::from_secs(15);
 
 /// Example: rconctl volume move data h2
 ///
-/// The tasks that use the volume are stopped, and start on the new node with all their volumes. Their old copies stay until a prune. With a standby, they stop only while the last changes are sent. An interrupted move is finished by running it again.
+/// The tasks that use the volume are stopped, and start on the new node with all their volumes. Their old copies stay until a prune. With a standby, they keep running while its checksums are verified, and stop only while the last changes are sent. An interrupted move is finished by running it again.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name of a volume that only tasks use, or no container

@@ -1,6 +1,6 @@
 //! `rconctl volume replicate`
 
-use std::time::Instant;
+use std::{str::FromStr, time::Instant};
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
@@ -23,7 +23,7 @@ use crate::{
 
 /// Example: rconctl volume replicate --size 20G data
 ///
-/// Replication is asynchronous: if the volume's host is lost, so are the writes since the last snapshot. Turning it on or off stops the volume's tasks while its files are copied once, together with the other volumes that they write to.
+/// When the volume's host shuts down or is drained, the standby takes over after the last write. Replication is asynchronous: if that host is lost, so are the writes since the last snapshot. Turning it on or off stops the volume's tasks while its files are copied once, together with the other volumes that they write to.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name of a volume that a service has used
@@ -31,9 +31,21 @@ pub struct Args {
     /// Disk space to reserve on both nodes, such as 20G; required the first time
     #[arg(long, value_parser = size)]
     size: Option<u64>,
-    /// Time between two snapshots, from 1s to 1h; at first 30s
-    #[arg(long, value_name = "TIME", value_parser = interval)]
+    /// Time between two snapshots, from 1s to 1h; at first 10s
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     interval: Option<u64>,
+    /// When the standby takes over by itself: lossless (after the last write; the default), auto (also from a silent primary) or manual (never)
+    #[arg(long, value_name = "MODE", value_parser = v1::Failover::from_str)]
+    failover: Option<v1::Failover>,
+    /// With auto: how long the primary must be silent, from 5s to 24h; at first 3m
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    failover_after: Option<u64>,
+    /// With auto: the longest time whose writes may be lost, at least 20s plus two intervals; at first 1m
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    max_loss: Option<u64>,
+    /// Acknowledge the last automatic failover, so that the next one may happen within the hour
+    #[arg(long)]
+    rearm: bool,
     /// Hostname or id of the node for the standby; by default the managers choose
     #[arg(long, value_name = "NODE")]
     standby: Option<String>,
@@ -41,7 +53,7 @@ pub struct Args {
     #[arg(long, default_value = "", value_name = "NODE")]
     from: String,
     /// Make it a plain volume again, and delete the standby
-    #[arg(long, conflicts_with_all = ["size", "interval", "standby"])]
+    #[arg(long, conflicts_with_all = ["size", "interval", "standby", "failover", "failover_after", "max_loss", "rearm"])]
     off: bool,
     /// With --off: delete the standby even if it may be the last copy
     #[arg(long, requires = "off")]
@@ -56,15 +68,23 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let request = v1::ReplicateVolumeRequest {
         volume: args.volume.clone(),
         from_node: args.from,
-        settings: Some(v1::ReplicationSettings { size_bytes: args.size.unwrap_or(0), interval_ms: args.interval.unwrap_or(0) }),
+        settings: Some(v1::ReplicationSettings {
+            size_bytes: args.size.unwrap_or(0),
+            interval_ms: args.interval.unwrap_or(0),
+            failover: args.failover.unwrap_or_default().into(),
+            failover_after_ms: args.failover_after.unwrap_or(0),
+            max_loss_ms: args.max_loss.unwrap_or(0),
+        }),
         standby_node: args.standby.unwrap_or_default(),
         off: args.off,
         force: args.force,
+        rearm: args.rearm,
     };
     let done = meanwhile("converting", call(agent.services().replicate_volume(request))).await?;
     let (node_id, node) = (done.node_id.clone(), done.replication.clone().unwrap_or_default().primary);
     let code = finish(agent, &args.volume, node, done, args.detach).await?;
-    if args.detach || args.off || code != ExitCode::SUCCESS {
+    // After a failover, the standby may be the host that is still down.
+    if args.detach || args.off || args.rearm || code != ExitCode::SUCCESS {
         return Ok(code);
     }
     let copying = meanwhile("copying to the standby", until_replicated(agent, &args.volume, &node_id));
@@ -100,6 +120,6 @@ fn size(text: &str) -> Result<u64, &'static str> {
     text.parse::<ByteSize>().ok().map(|size| size.0).filter(|bytes| *bytes > 0).ok_or("expected a size such as 20G")
 }
 
-fn interval(text: &str) -> Result<u64, &'static str> {
+fn duration(text: &str) -> Result<u64, &'static str> {
     duration_ms(text).filter(|ms| *ms > 0).ok_or("expected a duration such as 30s or 5m")
 }
