@@ -36,9 +36,11 @@ fn a_missing_standby_is_an_alert_and_a_lost_primary_is_part_of_that_of_its_host(
 
     h1.line("node update --availability active h1").unwrap();
     expect_metric("healthy", &|| 1);
+    expect_metric("armed", &|| 0);
     expect_metric("recovery_point_seconds", &|| h1.wait_for_standby("rows", 0).recovery_point_ms / 1_000);
     assert_eq!(receiver.request(1).json()["title"], format!("Resolved: {title}"));
     cluster.lab.off("h2").unwrap();
     let lost = receiver.request(2).json();
-    assert!(lost["title"] == "Node h2 is down" && lost["effects"].to_string().contains("rconctl volume promote"), "{lost}");
+    assert!(lost["title"] == "Node h2 is down" && lost["effects"].to_string().contains("Volume rows on h2 is unavailable"), "{lost}");
+    assert!(lost["firing"][0]["hint"].to_string().contains("`rconctl volume promote --from-node h2`"), "{lost}");
 }

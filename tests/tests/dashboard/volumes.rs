@@ -65,5 +65,6 @@ fn the_page_shows_the_recovery_point_of_a_standby() {
     browser.see(".meter.disk", "B free");
     browser.open(&format!("{SITE}/#/volumes"));
     browser.see("tbody tr:has(.status.good)", "behindRecovery point: ");
+    browser.see("tbody tr:has(.status.good)", "Failover: lossless");
     dashboard.stop();
 }

@@ -31,12 +31,17 @@ pub fn row(volume: &v1::VolumeView) -> Value {
 }
 
 fn replication(view: &v1::ReplicationView) -> Value {
+    let settings = view.settings.unwrap_or_default();
     json!({
         "Primary": view.primary,
         "Standby": view.standby,
         "RecoveryPoint": view.recovery_point_ms.map(time_text),
         "RecoveryPointMs": view.recovery_point_ms,
         "IntervalMs": view.settings.as_ref().map(|settings| settings.interval_ms),
+        "Failover": settings.failover().word(),
+        "FailoverAfterMs": settings.is_auto().then_some(settings.silence_limit_ms()),
+        "MaxLossMs": settings.is_auto().then_some(settings.loss_limit_ms()),
+        "Armed": view.armed,
         "SizeBytes": view.size_bytes,
         "UsedBytes": view.used_bytes,
         "Problem": view.problem,

@@ -127,6 +127,7 @@ interface Problem {
   kind: "quorum" | "node" | "path" | "tasks" | "pending" | "update" | "route" | "container" | "standby" | "backup" | "alert";
   nodes: string[];
   service: string | null;
+  affectedServices: string[];
   container: string | null;
   title: string;
   detail: string;
@@ -221,7 +222,7 @@ interface Volume {
   slots: string[];
   containers: string[];
   condition: string;
-  standby: { recoveryPointMs: number | null; healthy: boolean } | null;
+  standby: { recoveryPointMs: number | null; healthy: boolean; failover: "lossless" | "auto" | "manual"; armed: boolean } | null;
 }
 
 interface Release {

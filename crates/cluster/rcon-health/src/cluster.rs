@@ -1,6 +1,6 @@
 //! One snapshot of the cluster, with its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_planner::outdated::Version;
 use rcon_proto::{convert, v1};
@@ -147,6 +147,12 @@ pub struct Node {
     /// As in its description.
     #[serde(skip)]
     pub disk_pressure_percent: u32,
+    /// While it is down: the slots, as SERVICE.SLOT, whose volumes are on it.
+    #[serde(skip)]
+    pub bound_slots: BTreeSet<String>,
+    /// While it is down: the slots that wait until their writer on shared storage is known to have stopped.
+    #[serde(skip)]
+    pub waiting_writers: Vec<String>,
 }
 
 impl From<&v1::NodeView> for Node {
@@ -179,6 +185,8 @@ impl From<&v1::NodeView> for Node {
             labels: node.labels,
             warning: view.warning.clone(),
             disk_pressure_percent: description.disk_pressure_percent,
+            bound_slots: BTreeSet::new(),
+            waiting_writers: Vec::new(),
         }
     }
 }

@@ -7,7 +7,7 @@ const HOUR_MS: u64 = 3_600_000;
 /// Has only what is amiss, so that it does not change while all is well.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Safeguards {
-    /// The replications that have a problem.
+    /// The replications that have a problem or a notice.
     pub(crate) standbys: Vec<v1::ReplicationView>,
     /// Whether nobody has turned automatic backups on or off.
     pub(crate) lacks_backups: bool,
@@ -20,7 +20,7 @@ pub struct Safeguards {
 
 impl Safeguards {
     pub fn new(cluster: Option<&v1::Cluster>, mut standbys: Vec<v1::ReplicationView>, alerts: v1::AlertStatus, now_ms: u64) -> Self {
-        standbys.retain(|view| !view.problem.is_empty() && view.phase() != v1::ReplicationPhase::Ended);
+        standbys.retain(|view| !(view.problem.is_empty() && view.notice.is_empty()) && view.phase() != v1::ReplicationPhase::Ended);
         // A list of volumes has a replication once for each of its volumes.
         standbys.sort_by_cached_key(|view| (view.volumes.clone(), view.primary.clone()));
         standbys.dedup_by(|a, b| a.volumes == b.volumes && a.primary == b.primary);

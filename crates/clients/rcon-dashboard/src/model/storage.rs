@@ -42,6 +42,9 @@ struct Volume {
 struct Standby {
     recovery_point_ms: Option<u64>,
     healthy: bool,
+    /// `lossless`, `auto` or `manual`.
+    failover: &'static str,
+    armed: bool,
 }
 
 impl Volumes {
@@ -62,10 +65,12 @@ impl Volumes {
             slots: view.slots,
             containers: view.users,
             condition: view.condition,
-            standby: view
-                .replication
-                .filter(|_| view.is_standby)
-                .map(|found| Standby { recovery_point_ms: found.recovery_point_ms, healthy: found.problem.is_empty() }),
+            standby: view.replication.filter(|_| view.is_standby).map(|found| Standby {
+                recovery_point_ms: found.recovery_point_ms,
+                healthy: found.problem.is_empty(),
+                failover: found.settings.unwrap_or_default().failover().word(),
+                armed: found.armed,
+            }),
         };
         let omitted = volumes.len().saturating_sub(limits::VOLUMES);
         Self { volumes: volumes.into_iter().take(limits::VOLUMES).map(volume).collect(), omitted, warnings }

@@ -45,6 +45,7 @@ fn problem(problem: &v1::Problem) -> Value {
         "kind": problem.kind,
         "nodes": problem.nodes,
         "service": (!problem.service.is_empty()).then_some(&problem.service),
+        "affectedServices": problem.affected_services,
         "container": (!problem.container.is_empty()).then_some(&problem.container),
         "title": problem.title,
         "detail": problem.detail,

@@ -77,7 +77,7 @@ function Details(props) {
       h(Plot, { title: "Memory", note: "all tasks", points, field: "memoryBytes", format: bytes }),
     );
   const tasks = cluster.tasksOfService.get(service.id) ?? [];
-  const own = problems.filter((problem) => problem.service === service.name);
+  const own = problems.filter((problem) => problem.service === service.name || problem.affectedServices.includes(service.name));
   return h(
     Fragment,
     null,

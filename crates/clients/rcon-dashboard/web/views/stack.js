@@ -60,7 +60,9 @@ export function StackView(props) {
     .sort((a, b) => b.updatedMs - a.updatedMs);
   const [shown, more] = usePaged(changed, 20);
   if (services.length === 0) return empty(`There is no stack ${name}.`);
-  const own = problems.filter((problem) => services.some((service) => service.name === problem.service));
+  const own = problems.filter((problem) =>
+    services.some(({ name }) => name === problem.service || problem.affectedServices.includes(name)),
+  );
   const routes = services.flatMap((service) => cluster.routesOfService.get(service.name) ?? []);
   return h(
     Fragment,

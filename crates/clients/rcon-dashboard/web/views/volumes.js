@@ -12,19 +12,21 @@ const HEADINGS = ["Volume", "Node", "State", "Used by|wide", "Driver|wide", "Siz
 
 /** @param {Volume} volume @param {Index} cluster */
 function row(volume, cluster) {
-  const { name, anonymous, slots, containers } = volume;
+  const { name, anonymous, slots, containers, standby } = volume;
   const nodes = cluster.nodes.filter((node) => node.name === volume.node);
   const owners = slots.map((slot) => (serviceOfSlot(slot, cluster) ? slot : `formerly ${slot}`));
   // The containers of tasks are named SERVICE.SLOT.TASK.
   const users = [...owners, ...containers.filter((container) => !slots.some((slot) => container.startsWith(`${slot}.`)))];
-  const pointMs = volume.standby?.recoveryPointMs;
+  const pointMs = standby?.recoveryPointMs;
   const recoveryPoint = pointMs != null && h("div", { class: "muted" }, `Recovery point: ${new Date(pointMs).toLocaleString()}`);
+  const arming = standby?.failover === "auto" ? (standby.armed ? ", armed" : ", not armed") : "";
+  const failover = standby && h("div", { class: "muted" }, `Failover: ${standby.failover}${arming}`);
   return h(
     "tr",
     null,
     cell("strong name", anonymous ? [name.slice(0, 12), h("small", null, "anonymous")] : name),
     cell("", nodes.length === 1 ? nodeName(nodes[0]) : volume.node),
-    cell("", status(volumeState(volume, cluster)), recoveryPoint),
+    cell("", status(volumeState(volume, cluster)), recoveryPoint, failover),
     cell("name wide", users.join(", ")),
     cell("wide", volume.driver || UNKNOWN),
     cell("number", bytes(volume.sizeBytes)),

@@ -1,6 +1,7 @@
 //! What is wrong now, each with its remedy. Text between backticks is a command.
 
 mod containers;
+mod lost_hosts;
 mod networks;
 mod nodes;
 mod pending;
@@ -31,6 +32,8 @@ pub struct Problem {
     pub nodes: Vec<String>,
     /// The name of the service that it is about, if any.
     pub service: Option<String>,
+    /// Of nodes that are down: the services whose problems it stands for.
+    pub affected_services: Vec<String>,
     /// The id of the standalone container that it is about, if any.
     pub container: Option<String>,
     /// The id of the task whose log may have the cause.
@@ -45,7 +48,7 @@ pub struct Problem {
     pub remedy: String,
     /// Identifies it from one check to the next, while its text may change. Alerts store a hash of it.
     pub subject: String,
-    /// Whether a node that is down explains it. It then gets no alert of its own.
+    /// Whether a node that is down explains it. It is then part of that node's problem, and of its alert.
     pub follows_node_loss: bool,
     /// What alerts report in its place, if they do not report it as it is.
     alerted_as: Option<Vec<Problem>>,
@@ -101,6 +104,7 @@ impl Problem {
             kind,
             nodes: Vec::new(),
             service: None,
+            affected_services: Vec::new(),
             container: None,
             task: None,
             title,
@@ -117,7 +121,7 @@ impl Problem {
 
     /// Whether it says that nodes are down.
     pub fn is_node_loss(&self) -> bool {
-        self.subject.starts_with(nodes::DOWN)
+        self.subject.starts_with(lost_hosts::DOWN)
     }
 
     fn on(self, nodes: &[&Node]) -> Self {
@@ -136,6 +140,7 @@ impl From<Problem> for v1::Problem {
             remedy: problem.remedy,
             last_line: problem.last_line,
             service: problem.service.unwrap_or_default(),
+            affected_services: problem.affected_services,
             nodes: problem.nodes,
             container: problem.container.unwrap_or_default(),
         }
@@ -157,7 +162,7 @@ pub fn find(cluster: &Cluster, reports: &Reports, now_ms: u64) -> Vec<Problem> {
     problems.extend(safeguards::find(cluster));
     problems.extend(networks::find(cluster));
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
-    problems
+    lost_hosts::absorb(cluster, problems)
 }
 
 /// One problem for each reason why nodes have no path to each other.

@@ -17,8 +17,6 @@ use crate::{
     reports::{NodeReport, Reports},
 };
 
-/// Begins the subject of nodes that are down.
-pub const DOWN: &str = "down ";
 /// The nodes that a problem names.
 const NAMED: usize = 5;
 
@@ -36,11 +34,8 @@ pub fn no_quorum(cluster: &Cluster, error: &Message) -> Problem {
 pub fn find(cluster: &Cluster, reports: &Reports) -> Vec<Problem> {
     let (down, ready): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| node.down);
     let sampled: Vec<(&Node, &NodeReport)> = ready.iter().filter_map(|node| Some((*node, reports.nodes.get(&node.id)?))).collect();
-    // Each node comes back on its own, so each gets an alert.
-    let alerted_as = Some(down.iter().filter_map(|node| down_nodes(&[*node])).collect());
-    let lost = down_nodes(&down).map(|problem| Problem { alerted_as, ..problem });
     let mut problems: Vec<Problem> =
-        [lost, unreachable_managers(cluster), silent_nodes(&sampled), outdated_nodes(cluster)].into_iter().flatten().collect();
+        [unreachable_managers(cluster), silent_nodes(&sampled), outdated_nodes(cluster)].into_iter().flatten().collect();
     for node in cluster.nodes.iter().filter(|node| !node.warning.is_empty()) {
         let title = format!("The managers refused a session of node {}", node.name);
         problems.push(Problem::new(Kind::Node, Warning, title, &node.warning, "Run `rconctl doctor` on that host.").on(&[node]));
@@ -48,7 +43,13 @@ pub fn find(cluster: &Cluster, reports: &Reports) -> Vec<Problem> {
     problems.extend(duplicate_addresses(&ready));
     problems.extend(cluster.nodes.iter().filter(|node| node.disk_pressure_percent > 0).map(disk_pressure));
     let reported = sampled.iter().flat_map(|(_, report)| &report.conditions.missing_paths);
-    problems.extend(of_paths(&merge(reported.chain(&reports.missing_paths).cloned().collect())));
+    // A host that was replaced may have left its name to one that is up.
+    let is_down = |name: &str| down.iter().any(|node| node.name == name) && ready.iter().all(|node| node.name != name);
+    let missing = merge(reported.chain(&reports.missing_paths).cloned().collect());
+    let (explained, missing): (Vec<_>, Vec<_>) = missing.into_iter().partition(|path| is_down(&path.from) || is_down(&path.to));
+    problems.extend(of_paths(&missing));
+    let of_down_nodes = |problem| Problem { subject: "paths of down nodes".to_owned(), follows_node_loss: true, ..problem };
+    problems.extend(of_paths(&explained).take(1).map(of_down_nodes));
     if let Some(error) = &reports.path_error {
         let remedy = or(&error.hint, "Check two containers with `rconctl network doctor`.");
         problems.push(Problem::new(Kind::Path, Warning, "The paths between nodes are unknown", &error.text, remedy));
@@ -80,18 +81,6 @@ fn of_daemon(node: &Node, severity: Severity, found: &v1::HostProblem) -> Proble
 
 fn voters(cluster: &Cluster) -> usize {
     cluster.nodes.iter().filter(|node| matches!(node.rank, Rank::Leader | Rank::Reachable | Rank::Unreachable)).count()
-}
-
-fn down_nodes(down: &[&Node]) -> Option<Problem> {
-    let (title, reference) = match down {
-        [] => return None,
-        [node] => (format!("Node {} is down", node.name), node.name.as_str()),
-        _ => (format!("{} nodes are down: {}", down.len(), names(down)), "NODE"),
-    };
-    let force = if down.iter().any(|node| node.rank != Rank::Worker) { "--force " } else { "" };
-    let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: `rconctl node rm {force}{reference}`.");
-    let detail = "The managers get no heartbeat. Replicas move to other nodes, unless a volume or a constraint binds them.";
-    Some(Problem { subject: format!("{DOWN}{}", down[0].id), ..Problem::new(Kind::Node, Error, title, detail, remedy).on(down) })
 }
 
 fn outdated_nodes(cluster: &Cluster) -> Option<Problem> {

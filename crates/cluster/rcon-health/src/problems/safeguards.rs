@@ -13,7 +13,9 @@ use crate::{cluster::Cluster, safeguards::Safeguards};
 
 pub fn find(cluster: &Cluster) -> Vec<Problem> {
     let found = &cluster.safeguards;
-    let down: HashSet<&str> = cluster.nodes.iter().filter(|node| node.down).map(|node| node.name.as_str()).collect();
+    // A view has the id of a node whose name is ambiguous.
+    let down: HashSet<&str> =
+        cluster.nodes.iter().filter(|node| node.down).flat_map(|node| [node.name.as_str(), node.id.as_str()]).collect();
     let failing =
         |title: &str, error: &str, remedy: &str| (!error.is_empty()).then(|| Problem::new(Kind::Alert, Warning, title, error, remedy));
     let remedy = "Check the receiver, then run `rconctl swarm update --alert-test`.";
@@ -22,7 +24,15 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
         .map(|problem| Problem { alerted_as: Some(Vec::new()), ..problem });
     let remedy = "Check the receiver, or set another with `rconctl swarm update --heartbeat-url URL`.";
     let heartbeat = failing("The heartbeat URL fails", &found.alerts.heartbeat_error, remedy);
-    found.standbys.iter().map(|view| standby(view, &down)).chain(backup(found)).chain(alert).chain(heartbeat).collect()
+    let troubled = found.standbys.iter().filter(|view| !view.problem.is_empty()).map(|view| standby(view, &down));
+    let notices = found.standbys.iter().filter(|view| !view.notice.is_empty()).map(failed_over);
+    troubled.chain(notices).chain(backup(found)).chain(alert).chain(heartbeat).collect()
+}
+
+/// It outlasts the loss of the host, and has a remedy of its own.
+fn failed_over(view: &v1::ReplicationView) -> Problem {
+    let title = format!("Volume {} has failed over to {}", view.volumes.first().map_or("", String::as_str), view.primary);
+    Problem::new(Kind::Standby, Warning, title, &view.notice, &view.notice_remedy)
 }
 
 fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
@@ -30,6 +40,7 @@ fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
     let (severity, condition) = match view.phase() {
         phase if phase != v1::ReplicationPhase::Active || down.contains(primary) => (Error, "is unavailable"),
         _ if view.standby.is_empty() => (Warning, "has no standby"),
+        _ if down.contains(view.standby.as_str()) => (Warning, "has lost its standby"),
         _ if view.incomplete => (Warning, "has an incomplete standby"),
         _ => (Warning, "has a replication problem"),
     };

@@ -95,7 +95,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
     let is_crashing = !loops.is_empty() || service.exhausted > 0;
     if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty() && !is_crashing) {
         let (reason, remedy) = pending::explain(cluster, service, task);
-        let follows_node_loss = has_lost_only_slots_of_down_nodes(service, tasks, down) || has_lost_its_nodes(service, down);
+        let follows_node_loss = has_lost_only_slots_of_down_nodes(cluster, service, tasks, down) || has_lost_its_nodes(service, down);
         return Some(Problem {
             follows_node_loss,
             ..Problem::new(Kind::Pending, severity, short, format!("{} is pending: {reason}", task.name), remedy)
@@ -138,13 +138,20 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
     if let Some(failed) = slots().find_map(unreplaced_failure) {
         return of_task(Some(failed), short, format!("{}: {}", failed.name, failed.error), or(&failed.hint, logs));
     }
-    if let Some(task) = wanted().find(|task| down.contains(task.node.as_str())) {
+    // A writer on shared storage holds its slot until its end is confirmed, even if it is meant to stop.
+    let is_awaited = |task: &Task| !task.finished && cluster.nodes.iter().any(|node| node.waiting_writers.contains(&task.name));
+    if let Some(task) =
+        tasks.iter().find(|task| down.contains(task.node.as_str()) && (is_awaited(task) || !(task.finished || task.stopping)))
+    {
         let remedy = match task.volumes.first() {
-            Some(volume) => format!("Bring the node back: the task uses its volume {volume}, whose data does not move to another node."),
-            None => "Bring the node back, or wait: its replicas are replaced after the service's `--reschedule-after`.".to_owned(),
+            Some(volume) => format!("Bring the node back, or see `rconctl status`: the task waits for its volume {volume}."),
+            None => {
+                "Bring the node back, or wait: replicas that write no data there are replaced after the service's `--reschedule-after`."
+                    .to_owned()
+            }
         };
         return problem(short, format!("{} is on a node that is down.", task.name), remedy)
-            .map(|problem| Problem { follows_node_loss: has_lost_only_slots_of_down_nodes(service, tasks, down), ..problem });
+            .map(|problem| Problem { follows_node_loss: has_lost_only_slots_of_down_nodes(cluster, service, tasks, down), ..problem });
     }
     let stuck = wanted().find(|task| task.is_starting() && !is_recent(task, now_ms))?;
     if !stuck.error.is_empty() {
@@ -176,11 +183,12 @@ fn repeated_failures(service: &Service, tasks: &[&Task], now_ms: u64) -> Option<
 }
 
 /// Whether the nodes that are down explain each missing replica. A replacement that is still starting counts for its predecessor's node.
-fn has_lost_only_slots_of_down_nodes(service: &Service, tasks: &[&Task], down: &HashSet<&str>) -> bool {
+fn has_lost_only_slots_of_down_nodes(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSet<&str>) -> bool {
     let is_down = |task: &Task| down.contains(task.node.as_str());
     let has_run = |task: &Task| !task.node.is_empty() && (task.finished || task.state == "running");
     let is_lost = |slot: &&[&Task]| slot.iter().find(|task| is_down(task) || has_run(task)).is_some_and(|task| is_down(task));
-    let lost = tasks.chunk_by(|a, b| a.name == b.name).filter(is_lost).count() as u64;
+    let is_bound = |task: &Task| task.waits_for_volume && cluster.nodes.iter().any(|node| node.bound_slots.contains(&task.name));
+    let lost = tasks.chunk_by(|a, b| a.name == b.name).filter(|slot| is_lost(slot) || is_bound(slot[0])).count() as u64;
     lost > 0 && service.running + lost >= service.desired
 }
 

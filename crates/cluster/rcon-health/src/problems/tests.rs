@@ -133,15 +133,16 @@ fn a_missing_path_is_a_problem_with_its_remedy() {
 }
 
 #[test]
-fn a_lost_manager_is_a_down_node_a_risk_to_the_quorum_and_a_missing_replica() {
+fn a_lost_manager_is_one_problem_that_lists_the_risk_to_the_quorum_and_the_missing_replica() {
     let mut cluster = with_third_task("running", "");
     (cluster.nodes[2].down, cluster.nodes[2].rank) = (true, Rank::Unreachable);
-    let expected = [
-        ("One more failed manager would end the quorum", "promote"),
-        ("Node h3 is down", "`rconctl node rm --force h3`"),
-        ("Service web runs 2 of 3 tasks", "--reschedule-after"),
-    ];
-    expect(&cluster, &Reports::default(), &expected);
+    let missing_paths = vec![v1::MissingPath::on_plain_overlay("plain").between("h2", "h3")];
+    let reports = Reports { missing_paths, ..Default::default() };
+    expect(&cluster, &reports, &[("Node h3 is down", "`rconctl node rm --force h3`, then `rconctl node promote`")]);
+    let lost = find(&cluster, &reports, NOW_MS).remove(0);
+    let effects = "One more failed manager would end the quorum; Some nodes cannot reach each other; Service web runs 2 of 3 tasks.";
+    assert!(lost.detail.ends_with(effects), "{lost:?}");
+    assert_eq!(lost.affected_services, ["web"]);
     cluster.error = Some(Message::default());
     expect(&cluster, &Reports::default(), &[("The managers have no quorum", "swarm recover")]);
 }
@@ -268,7 +269,7 @@ fn a_job_that_has_completed_after_failures_is_no_problem() {
 
 #[test]
 fn a_task_that_is_bound_to_a_down_node_is_told_to_start_that_node() {
-    let last = |cluster: &Cluster| find(cluster, &Reports::default(), NOW_MS).pop().unwrap();
+    let last = |cluster: &Cluster| of_services(cluster, NOW_MS).pop().unwrap();
     let mut cluster = with_third_task("running", "");
     (cluster.nodes[2].down, cluster.tasks[2].volumes) = (true, vec!["data".to_owned()]);
     assert!(last(&cluster).remedy.contains("its volume data"));
@@ -426,6 +427,63 @@ fn a_troubled_standby_is_one_problem_which_a_lost_node_explains() {
     cluster.nodes[1].down = true;
     let own = alerted(&cluster).into_iter().filter(|problem| !problem.follows_node_loss);
     assert_eq!(own.map(|problem| problem.title).collect::<Vec<_>>(), ["Node h2 is down", titles[1], titles[2]]);
+}
+
+/// h3 is down, with the only task of `web`, and is the primary of this view.
+fn after_loss_of_primary(view: v1::ReplicationView) -> Cluster {
+    let view = v1::ReplicationView { volumes: vec!["data".to_owned()], primary: "h3".to_owned(), problem: "x".to_owned(), ..view };
+    let mut cluster = Cluster { safeguards: Safeguards::new(None, vec![view], Default::default(), NOW_MS), ..healthy() };
+    (cluster.nodes[2].down, cluster.services[0].desired, cluster.services[0].running) = (true, 1, 0);
+    cluster.tasks.drain(..2);
+    cluster
+}
+
+#[test]
+fn a_lost_host_is_to_be_promoted_from_only_if_that_helps() {
+    let (promote, remove, none) = ("`rconctl volume promote --from-node h3`", "node rm", Reports::default());
+    let waiting = v1::ReplicationView { standby: "h2".to_owned(), recovery_point_ms: Some(1), awaits_operator: true, ..Default::default() };
+    let armed = v1::ReplicationView { armed: true, awaits_operator: false, ..waiting.clone() };
+    for (view, remedy) in [
+        (waiting.clone(), promote),
+        (armed.clone(), remove),
+        (v1::ReplicationView { recovery_point_ms: None, ..waiting.clone() }, remove),
+        (v1::ReplicationView { standby: String::new(), ..waiting.clone() }, remove),
+    ] {
+        expect(&after_loss_of_primary(view), &none, &[("Node h3 is down", remedy)]);
+    }
+    let mut cluster = after_loss_of_primary(armed);
+    assert!(find(&cluster, &none, NOW_MS)[0].detail.contains("fail over by themselves: data."));
+    (cluster.nodes[2].waiting_writers, cluster.tasks[0].stopping) = (vec!["web.3".to_owned()], true);
+    expect(&cluster, &none, &[("Node h3 is down", promote)]);
+    assert_eq!(find(&cluster, &none, NOW_MS)[0].affected_services, ["web"]);
+
+    let mut cluster = after_loss_of_primary(waiting);
+    cluster.nodes[0].name = "h3".to_owned();
+    expect(&cluster, &none, &[("Node h3 is down", "--from-node id-h3`")]);
+    cluster.nodes[1].down = true;
+    expect(&cluster, &none, &[("2 nodes are down: h2, h3", remove)]);
+}
+
+#[test]
+fn a_task_that_waits_for_the_data_of_a_lost_host_is_part_of_its_problem() {
+    let (mut cluster, none) = (after_loss_of_primary(Default::default()), Reports::default());
+    let (error, name) = ("no suitable node".to_owned(), "web.3".to_owned());
+    cluster.tasks = vec![Task { name: name.clone(), state: "pending", error, waits_for_volume: true, ..Default::default() }];
+    expect(&cluster, &none, &[("Node h3 is down", ""), ("Service web runs 0 of 1 tasks", "")]);
+    cluster.nodes[2].bound_slots.insert(name);
+    expect(&cluster, &none, &[("Node h3 is down", "")]);
+    assert!(alerted(&cluster).iter().any(|problem| problem.service.is_some() && problem.severity == Severity::Error));
+}
+
+#[test]
+fn an_automatic_failover_is_a_warning_of_its_own() {
+    let (volumes, notice, notice_remedy) = (vec!["data".to_owned()], "lost".to_owned(), "--rearm".to_owned());
+    let view = v1::ReplicationView { volumes, primary: "h2".to_owned(), notice, notice_remedy, ..Default::default() };
+    let mut cluster = Cluster { safeguards: Safeguards::new(None, vec![view], Default::default(), NOW_MS), ..healthy() };
+    let notice = ("Volume data has failed over to h2", "--rearm");
+    expect(&cluster, &Reports::default(), &[notice]);
+    cluster.nodes[2].down = true;
+    expect(&cluster, &Reports::default(), &[("Node h3 is down", ""), notice]);
 }
 
 #[test]

@@ -6,12 +6,13 @@ use rcon_types::prometheus::{self, metric};
 /// Only the leader has views to pass.
 pub fn text(views: &[v1::ReplicationView]) -> String {
     type Value = fn(&v1::ReplicationView) -> Option<u64>;
-    let gauges: [(&str, &str, Value); 3] = [
+    let gauges: [(&str, &str, Value); 4] = [
         ("recovery_point_seconds", "Unix time of a standby's newest snapshot; on the leader.", |view| Some(view.recovery_point_ms? / 1000)),
         ("lag_seconds", "Age of a standby's newest snapshot; on the leader.", |view| Some(view.lag_ms? / 1000)),
         ("healthy", "1 if a standby has a snapshot and keeps up; on the leader.", |view| {
             Some(u64::from(view.problem.is_empty() && view.lag_ms.is_some()))
         }),
+        ("armed", "1 if the standby would replace a silent primary; on the leader.", |view| Some(u64::from(view.armed))),
     ];
     let volumes = views.iter().flat_map(|view| view.volumes.iter().map(move |name| (name, view)));
     let rows: Vec<_> = volumes.map(|(name, view)| (prometheus::labels(&[("volume", name), ("primary", &view.primary)]), view)).collect();

@@ -12,9 +12,10 @@ use rcon_health::{
     stack::FailedRelease,
     state::ServiceLists,
 };
+use rcon_planner::volumes::release_writers;
 use rcon_proto::v1;
 use rcon_state::{Slot, State};
-use rcon_types::{Failure, ServiceId, TaskId};
+use rcon_types::{Failure, NodeId, ServiceId, TaskId};
 
 use crate::{
     certificates::views::Views,
@@ -79,9 +80,18 @@ fn stored(
     tasks::add_pending_reasons(state, &mut unsettled);
     let listed = Views::of(state, now_ms());
     let certificates = listed.list().iter().map(Certificate::from).collect();
-    let nodes = nodes.iter().map(Node::from).collect();
+    let nodes = nodes.iter().map(|view| node(state, view)).collect();
     let cluster = Cluster { status: Status::Manager, nodes, services, certificates, ..Default::default() };
     (cluster, unsettled, listed.routes().into_iter().filter(|route| is_wanted(&route.service_name)).collect())
+}
+
+/// With what waits for it, if it is down.
+fn node(state: &State, view: &v1::NodeView) -> Node {
+    let node = Node::from(view);
+    let Some(id) = node.id.parse::<NodeId>().ok().filter(|_| node.down) else { return node };
+    let local = state.volume_copies_on(id).filter(|copy| !copy.external);
+    let bound_slots = local.flat_map(|copy| state.claims_on(&copy.name, Some(id))).map(v1::VolumeClaim::slot_name).collect();
+    Node { bound_slots, waiting_writers: release_writers(state, id, now_ms()).0, ..node }
 }
 
 /// The tasks of the slots that may have a problem, the newest of each slot first.
