@@ -85,8 +85,8 @@ pub fn without_nodes(state: &State, service: &v1::Service) -> v1::MeshService {
 }
 
 pub fn wire_backend((node, backend): (NodeId, MeshBackend)) -> v1::MeshBackend {
-    let MeshBackend { serving, generation, withdrawing, .. } = backend;
-    v1::MeshBackend { node_id: convert::id_bytes(node), serving, generation, withdrawing }
+    let MeshBackend { serving, generation, withdrawing, is_lost, .. } = backend;
+    v1::MeshBackend { node_id: convert::id_bytes(node), serving, generation, withdrawing, is_lost }
 }
 
 /// How one node selects its backends and entries of one service.
@@ -189,6 +189,21 @@ mod tests {
         }
         fixture.stop_task(first);
         assert_eq!(Mesh::of(&fixture.state, nodes[0]).services[0].entries.len(), nodes.len(), "it keeps them while it drains");
+    }
+
+    #[test]
+    fn a_backend_is_lost_when_it_is_down_and_its_task_is_meant_to_stop() {
+        let mut fixture = Fixture::new();
+        let [backend, entry] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
+        let service = fixture.add_service("web", &[], Some(8080));
+        let task = fixture.run_task(service, 1, backend);
+        let is_lost = |fixture: &Fixture| Mesh::of(&fixture.state, entry).services[0].backends[0].is_lost;
+        fixture.set_state(backend, v1::NodeState::Down);
+        assert!(!is_lost(&fixture));
+        fixture.stop_task(task);
+        assert!(is_lost(&fixture));
+        fixture.set_state(backend, v1::NodeState::Ready);
+        assert!(!is_lost(&fixture), "it drains");
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub struct MeshBackend {
     pub generation: u64,
     /// As in [`v1::MeshBackend`]; false without routes.
     pub withdrawing: bool,
+    /// As in [`v1::MeshBackend`].
+    pub is_lost: bool,
     node: NodeId,
     service: ServiceId,
     cutoff: u64,
@@ -64,7 +66,16 @@ impl MeshFilter {
             _ => self.serving_cutoff,
         };
         let counts = if self.has_routes { counts } else { counts.of_ports() };
-        Some(MeshBackend { serving, generation: counts.digest, withdrawing: counts.withdrawn > 0, node, service: self.service, cutoff })
+        let is_lost = counts.running == 0 || (is_down && counts.serving == 0);
+        Some(MeshBackend {
+            serving,
+            generation: counts.digest,
+            withdrawing: counts.withdrawn > 0,
+            is_lost,
+            node,
+            service: self.service,
+            cutoff,
+        })
     }
 
     /// Whether an entry may choose a node while that one gets traffic. If not, it never does.

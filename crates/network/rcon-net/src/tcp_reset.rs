@@ -24,13 +24,13 @@ const SYN_ACK: u8 = 0x12;
 /// Takes the original directions of the connections, and sends from the calling thread's namespace. A lost segment is not sent again.
 pub(crate) fn reset_clients(netfilter: &mut Netlink, connections: &[Tuple]) {
     if let Err(error) = track_as_closed(netfilter, connections) {
-        tracing::warn!(%error, "a host firewall may drop the resets for a port that is no longer published");
+        tracing::warn!(%error, "a host firewall may drop the resets for clients of a published port");
     }
     let mut by_server: BTreeMap<IpAddr, Vec<&Tuple>> = BTreeMap::new();
     connections.iter().for_each(|original| by_server.entry(original.destination).or_default().push(original));
     for (server, connections) in by_server {
         if let Err(error) = send_from(server, &connections) {
-            tracing::warn!(%server, %error, "could not reset all clients of a port that is no longer published");
+            tracing::warn!(%server, %error, "could not reset all clients of a published port");
         }
     }
 }
