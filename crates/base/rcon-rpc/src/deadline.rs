@@ -38,7 +38,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
         "Volumes/Remove" | "NodeVolumes/Remove" | "NodeVolumes/Release" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
-        "Services/ReplicateVolume" | "Services/PromoteVolume" => Some(VOLUME),
+        "Services/ReplicateVolume" | "Services/PromoteVolume" | "Services/PromoteNodeVolumes" => Some(VOLUME),
         "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),
         // They may look an image up and copy it. The write itself has a limit of its own.
         "Services/Create" | "Services/Update" => Some(BULK),

@@ -28,6 +28,7 @@ mod interface;
 mod link_up;
 mod listeners;
 mod listing;
+mod lost_connections;
 mod marked_routes;
 mod members;
 mod message;
@@ -65,6 +66,7 @@ pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
 pub use interface::{ContainerInterface, InterfaceSettings};
 pub use listeners::tcp_listeners;
+pub use lost_connections::OpenConnections;
 pub use policy::{PolicySupport, policy_support};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
 pub use rcon_packet::control::{

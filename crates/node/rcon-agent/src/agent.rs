@@ -290,6 +290,7 @@ impl Wiring {
         let recall = recall::call_missing(self.peers.clone(), Members::not_ready(self.membership.clone()), self.ledger.clone());
         let relay = self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone(), reconciler.attachments.clone());
         let ingress = self.networking.ingress.clone().run(reconciler.applied.subscribe(), self.ledger.validity());
+        let resets = rcon_networking::resets::Resets::new(&reconciler).run(reconciler.passes.subscribe());
         let denials = self.denials.clone().run(reconciler.attachments.clone());
         vec![
             rcon_spawn::task(self.ledger.clone().persist()),
@@ -302,6 +303,7 @@ impl Wiring {
             until(stop, self.networking.tunnel.relays.clone().resolve_proxy(self.ledger.clone())),
             until(stop, recall),
             until(stop, denials),
+            until(stop, resets),
             until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
             until(stop, self.peers.clone().close_idle()),

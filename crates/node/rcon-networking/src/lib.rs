@@ -28,6 +28,7 @@ pub mod ports;
 pub mod reconcile;
 pub mod relays;
 pub mod requests;
+pub mod resets;
 mod service_names;
 mod shared_names;
 mod silent_peers;

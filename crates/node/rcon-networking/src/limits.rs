@@ -45,3 +45,7 @@ pub(crate) const TUNNEL_IDLE: Duration = Duration::from_secs(60);
 pub(crate) const HELPER_LOOK: Duration = Duration::from_millis(250);
 /// How long a relay leaves its port free after a container or service last published it.
 pub(crate) const RELAY_PORT_YIELDED: Duration = Duration::from_secs(600);
+/// The least time between two comparisons of connections with the tasks that are lost.
+pub(crate) const RESET_PAUSE: Duration = Duration::from_millis(500);
+/// The pause is at least this many times as long as the last comparison took.
+pub(crate) const RESET_PAUSE_FACTOR: u32 = 20;

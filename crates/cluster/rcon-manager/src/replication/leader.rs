@@ -91,7 +91,7 @@ async fn advance_each(shared: &Shared) -> bool {
     let mut tried = BTreeSet::new();
     loop {
         let (reports, state) = (shared.replicas.reports().unwrap_or_default(), shared.replica.state());
-        let Some(edit) = standbys(&state, &reports).next_edit_except(&tried) else { return !tried.is_empty() };
+        let Some(edit) = standbys(&state, &reports).next_edit(&tried) else { return !tried.is_empty() };
         let (records, count) = (edit.replications.clone(), tried.len());
         tried.extend(records.iter().map(|record| record.id).chain(edit.removed_replications.iter().copied()));
         let change = Change::new(vec![v1::op::Op::EditVolumes(edit)]).relying_on(ObjectKey::Volumes);

@@ -134,6 +134,11 @@ impl ServicesHandler for ServicesApi {
         reply(crate::replication::commands::promote(&at.shared, &request.into_inner()).await)
     }
 
+    async fn promote_node_volumes(&self, request: Request<v1::PromoteNodeVolumesRequest>) -> Result<Response<v1::NodePromotion>, Status> {
+        let at = self.gate.admit(&table::PROMOTE_NODE_VOLUMES, &request).await?;
+        reply(crate::replication::node_promotion::promote(&at.shared, &request.into_inner()).await)
+    }
+
     async fn forget_volume(&self, request: Request<v1::ForgetVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {
         let at = self.gate.admit(&table::FORGET_VOLUME, &request).await?;
         reply(volumes::forget(&at.shared, &request.into_inner()).await)

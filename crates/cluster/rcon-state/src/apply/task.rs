@@ -188,12 +188,13 @@ impl Transition {
         let networks = self.state.template_of(task).map(|template| template.network_ids.clone()).unwrap_or_default();
         let Some(node) = task.node() else { return };
         let (serving, awaits_port) = (task.is_serving(), task.awaits_port());
+        let is_meant_to_stop = task.is_meant_to_stop() && self.state.has_failover();
         for network in networks.iter().filter_map(|network| NetworkId::from_slice(network).ok()) {
             let ids = EndpointIds { endpoint: endpoint_id(id, network), network, node };
             match self.state.endpoint(ids.endpoint).filter(|endpoint| endpoint.task_id == task.id) {
                 Some(_) if !task.is_active() => self.drop_endpoint(ids),
-                Some(endpoint) if (endpoint.serving, endpoint.awaits_port) != (serving, awaits_port) => {
-                    let endpoint = v1::Endpoint { version: self.index, serving, awaits_port, ..endpoint.clone() };
+                Some(endpoint) if (endpoint.serving, endpoint.awaits_port, endpoint.is_meant_to_stop) != (serving, awaits_port, is_meant_to_stop) => {
+                    let endpoint = v1::Endpoint { version: self.index, serving, awaits_port, is_meant_to_stop, ..endpoint.clone() };
                     self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));
                     self.endpoint_changed(ids);
                 }

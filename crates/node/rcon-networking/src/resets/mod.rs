@@ -16,10 +16,10 @@ use tokio::{
 use tracing::{info, warn};
 
 use self::liveness::{Liveness, Losses};
-use crate::{attachments::Table, limits, reconcile::Pass};
+use crate::{attachments::Table, limits, reconcile::{Pass, Reconciler}};
 
 /// What the loop reads and acts on.
-pub(crate) struct Resets {
+pub struct Resets {
     net: HostNet,
     ledger: Arc<Ledger>,
     tables: watch::Receiver<Table>,
@@ -30,12 +30,15 @@ pub(crate) struct Resets {
 }
 
 impl Resets {
-    pub(crate) fn new(net: HostNet, ledger: Arc<Ledger>, tables: watch::Receiver<Table>) -> Self {
+    /// For the network that the reconciler keeps.
+    #[must_use]
+    pub fn new(reconciler: &Reconciler) -> Self {
+        let (net, ledger, tables) = (reconciler.net.clone(), reconciler.ledger.clone(), reconciler.attachments.watch());
         Self { net, ledger, tables, liveness: None, losses: Losses::default() }
     }
 
     /// Runs until the reconcile loop ends.
-    pub(crate) async fn run(mut self, mut passes: watch::Receiver<Pass>) {
+    pub async fn run(mut self, mut passes: watch::Receiver<Pass>) {
         let mut validity = self.ledger.validity();
         // The stored assignments may lack the newest tasks, to which there are connections.
         if validity.wait_for(|validity| *validity == Validity::Confirmed).await.is_err() {

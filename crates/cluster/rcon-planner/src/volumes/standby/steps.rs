@@ -1,16 +1,23 @@
 //! The leader's next write: it ends the phases that nodes have answered, chooses standbys, and hands over from drained nodes.
 
+use std::collections::BTreeSet;
+
 use rcon_proto::v1::{self, Failover, ReplicaAction, ReplicationPhase};
 use rcon_types::NodeId;
 
 use super::{GRACE_MS, Standbys, detached, slots::users, store, with_nodes};
 
 impl Standbys<'_> {
-    /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`]. `None` while there is nothing to do.
+    /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`]. `None` while there is nothing to do, except for the
+    /// records that have been `tried` in this round.
     #[must_use]
-    pub fn next_edit(self) -> Option<v1::EditVolumes> {
+    pub fn next_edit(self, tried: &BTreeSet<u64>) -> Option<v1::EditVolumes> {
         let advance = |record| self.advance(record).or_else(|| self.forget_former_nodes(record));
-        self.follow_copies().map(store).or_else(|| self.state.replications().find_map(advance)).or_else(|| self.follow_labels().map(store))
+        let is_due = |record: &v1::Replication| !tried.contains(&record.id);
+        // A record that could not be created would get another id each time.
+        let labelled = || self.follow_labels().filter(|record| is_due(record) && tried.iter().all(|id| self.state.replication(*id).is_some()));
+        let stepped = || self.state.replications().filter(|record| is_due(record)).find_map(advance);
+        self.follow_copies().filter(is_due).map(store).or_else(stepped).or_else(|| labelled().map(store))
     }
 
     fn advance(self, record: &v1::Replication) -> Option<v1::EditVolumes> {

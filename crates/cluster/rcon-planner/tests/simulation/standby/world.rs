@@ -289,7 +289,7 @@ impl World {
             let ops = self.log.plan_if_due();
             self.log.apply(ops);
             self.log.apply(self.log.releases());
-            if let Some(edit) = self.standbys().next_edit().filter(|_| !(faults && self.random.one_in(4))) {
+            if let Some(edit) = self.standbys().next_edit(&BTreeSet::new()).filter(|_| !(faults && self.random.one_in(4))) {
                 self.carry_out(Decision { edit, answer: () });
             }
         }
