@@ -16,6 +16,9 @@ pub(crate) fn local_addresses() -> io::Result<Vec<IpAddr>> {
     let mut addresses: Vec<IpAddr> = up
         .filter_map(|found| found.address.as_ref().and_then(ip_of).filter(|address| is_candidate(&found.interface_name, *address)))
         .collect();
+    // A floating address leads to another host after its next move.
+    let own = rcon_net::own_addresses()?;
+    addresses.retain(|address| own.contains(address));
     addresses.sort_unstable();
     addresses.dedup();
     Ok(addresses)

@@ -29,8 +29,8 @@ pub struct AddressFlags<'a> {
 
 /// The addresses of this host, which is about to join `managers`, or to make a cluster if there are none.
 pub async fn choose(flags: AddressFlags<'_>, managers: &[String]) -> Result<NodeSettings, Failure> {
-    let interfaces = address::interfaces()
-        .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not list the host's interfaces"))?;
+    let interfaces =
+        own_interfaces().map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not list the host's interfaces"))?;
     let source = |to| source_address(to, &interfaces);
     let mut to_manager = None;
     for manager in managers.iter().filter_map(|manager| manager.parse::<Address>().ok()) {
@@ -69,10 +69,18 @@ pub async fn resolve(host: &Address) -> Vec<IpAddr> {
     found.unwrap_or_default().iter().map(SocketAddr::ip).collect()
 }
 
-/// The host's interfaces, without privacy addresses.
+/// The host's interfaces, without the cluster's floating addresses.
+pub fn own_interfaces() -> std::io::Result<Interfaces> {
+    let (mut interfaces, own) = (address::interfaces()?, rcon_net::own_addresses()?);
+    interfaces.values_mut().for_each(|addresses| addresses.retain(|address| own.contains(address)));
+    interfaces.retain(|_, addresses| !addresses.is_empty());
+    Ok(interfaces)
+}
+
+/// The host's interfaces, without floating and privacy addresses.
 pub fn lasting_interfaces() -> std::io::Result<Interfaces> {
     let temporary = temporary_addresses(&std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default());
-    let mut interfaces = address::interfaces()?;
+    let mut interfaces = own_interfaces()?;
     interfaces.values_mut().for_each(|addresses| addresses.retain(|address| !temporary.contains(address)));
     Ok(interfaces)
 }

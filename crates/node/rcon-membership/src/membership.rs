@@ -27,7 +27,9 @@ use tracing::{error, info, warn};
 
 use crate::{
     cluster_side::Entry,
-    duplicate, ingress,
+    duplicate,
+    floating::Floating,
+    ingress,
     keys::Keys,
     parts::Parts,
     paths::Paths,
@@ -42,6 +44,7 @@ use crate::{
 pub struct Membership {
     parts: Parts,
     presence: Presence,
+    floating: Floating,
     active: Mutex<Option<Active>>,
     view: watch::Sender<Option<View>>,
     /// Why this host is outside though it has a place in a cluster, while that is so.
@@ -66,6 +69,7 @@ impl Membership {
     pub fn new(parts: Parts) -> Arc<Self> {
         Arc::new(Self {
             presence: Presence::new(&parts),
+            floating: Floating::new(parts.ledger.clone()),
             parts,
             active: Mutex::new(None),
             view: watch::Sender::new(None),
@@ -78,6 +82,12 @@ impl Membership {
     #[must_use]
     pub fn withdrawals(&self) -> &Withdrawals {
         &self.parts.withdrawals
+    }
+
+    /// This host's part in the cluster's floating addresses.
+    #[must_use]
+    pub fn floating(&self) -> &Floating {
+        &self.floating
     }
 
     /// The running membership.
@@ -384,6 +394,7 @@ impl Membership {
         };
         let relays = RelayUse::new(view.clone(), parts.networking.clone(), place.description.clone());
         let ingress = ingress::run(parts.networking.ingress.clone(), view.link.clone(), place.description.clone());
+        let floating = self.floating.describe(place.description.clone());
         parts.networking.set_link(Some(link), None);
         self.view.send_replace(Some(view.clone()));
         let until = |stop: &CancellationToken, task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>| {
@@ -398,6 +409,7 @@ impl Membership {
             until(&stop, Box::pin(paths.run())),
             until(&stop, Box::pin(relays.run())),
             until(&stop, Box::pin(ingress)),
+            until(&stop, Box::pin(floating)),
         ];
         Ok(Active { stop, tasks })
     }

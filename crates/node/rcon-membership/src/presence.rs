@@ -165,6 +165,8 @@ impl Presence {
                 now.says.ingress_problem.clone_from(&known.ingress_problem);
                 now.says.route_faults.clone_from(&known.route_faults);
                 now.says.connected_routes.clone_from(&known.connected_routes);
+                // And this by `floating`.
+                now.says.floating.clone_from(&known.floating);
                 *known != now.says && {
                     *known = now.says;
                     true
@@ -220,7 +222,7 @@ impl Presence {
 
     /// The settings with what the advertised name has resolved to, and where managers have been reached; stored if they have changed.
     fn learn(&self, before: &NodeSettings, of_name: &[IpAddr], link: &ManagerLink) -> NodeSettings {
-        let interfaces = (!of_name.is_empty()).then(address::interfaces).and_then(Result::ok);
+        let interfaces = (!of_name.is_empty()).then(addresses::own_interfaces).and_then(Result::ok);
         let mut now = interfaces.map_or_else(|| before.clone(), |interfaces| follow_name(before, of_name, &interfaces));
         if now.advertised != before.advertised {
             info!(from = %before.advertised, to = %now.advertised, "the advertised name has a new address");

@@ -13,7 +13,6 @@ use rcon_networking::{networking::Networking, relays::Access};
 use rcon_peer_paths::control::Path;
 use rcon_proto::{convert, relays::is_managed, v1};
 use rcon_rpc::{batches::collect, tonic::Response};
-use rcon_session::address;
 use rcon_types::NodeId;
 use tokio::{
     sync::watch,
@@ -141,7 +140,7 @@ impl RelayUse {
         let is_at_fallback = |node: NodeId| peers.get(&node).is_some_and(|peer| known.is_at_fallback(node, peer));
         let mut doubtful = samples.iter().filter(|sample| !sample.connected || is_at_fallback(sample.node)).peekable();
         doubtful.peek().filter(|_| self.view.unreachable.borrow().is_none())?;
-        let mut own: Vec<_> = address::interfaces().ok()?.into_values().flatten().collect();
+        let mut own: Vec<_> = crate::addresses::own_interfaces().ok()?.into_values().flatten().collect();
         own.push(self.view.settings.borrow().data_address);
         let peer = doubtful.find_map(|sample| peers.get(&sample.node).filter(|peer| known.is_elsewhere(sample.node, peer, &own)))?;
         Some(peer.hostname.clone())
