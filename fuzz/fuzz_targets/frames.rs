@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_packet::{echo, ecn, flow, fragment, frame, icmp, lookup, probe, vxlan, wireguard};
+use rcon_packet::{announce, echo, ecn, flow, fragment, frame, icmp, lookup, probe, vxlan, wireguard};
 
 fuzz_target!(|bytes: &[u8]| {
     if let Ok(headers) = frame::Headers::parse(bytes) {
@@ -19,6 +19,10 @@ fuzz_target!(|bytes: &[u8]| {
     for fragment in fragment::split(bytes, 68).into_iter().flatten() {
         let headers = frame::Headers::parse(&fragment).expect("a fragment is a sound frame");
         assert!(headers.end == fragment.len() && headers.end - headers.network_at <= 68);
+    }
+    if let Some(claim) = announce::claim(bytes) {
+        let announced = announce::claim(&announce::broadcast(claim.address, claim.mac));
+        assert_eq!(announced, Some(announce::Claim { is_announcement: true, ..claim }));
     }
     let _ = (echo::reply(bytes), ecn::mark(&mut bytes.to_vec()));
     if let Ok(inner) = vxlan::decapsulate(bytes) {

@@ -20,6 +20,7 @@ mod error;
 mod execute;
 mod expression;
 mod firewall;
+mod floating;
 mod flows;
 mod foreign;
 mod handle;
@@ -63,12 +64,14 @@ pub use capability::{Capabilities, MissingCapability, probe};
 pub use connections::{TcpConnection, tcp_connections};
 pub use container_port::connect_in_namespace;
 pub use error::NetError;
+pub use floating::{FloatingAddresses, FloatingStatus, own_addresses};
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
 pub use interface::{ContainerInterface, InterfaceSettings};
 pub use listeners::tcp_listeners;
 pub use lost_connections::OpenConnections;
 pub use policy::{PolicySupport, policy_support};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
+pub use rcon_netplan::floating::Order as FloatingOrder;
 pub use rcon_packet::control::{
     DropReason as TunnelDrop, Endpoint as TunnelEndpoint, Status as TunnelStatus, Tables as TunnelTables, TablesUpdate as TunnelUpdate,
 };

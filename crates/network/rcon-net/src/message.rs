@@ -37,7 +37,7 @@ const STATIC_TUNNEL_STATION: u16 = 0x40 | 0x80;
 /// The second name of interfaces that we make under names that people choose: so they are known as ours.
 pub(crate) const OUR_ALIAS: &str = "made by rcon";
 
-fn message(message: &RouteNetlinkMessage, flags: u16) -> Message {
+pub(crate) fn message(message: &RouteNetlinkMessage, flags: u16) -> Message {
     let mut body = Vec::new();
     // Only an attribute over 64 KiB fails. The kernel refuses an unknown type, whereas it would acknowledge an empty body.
     let kind = message.emit(&mut body).map_or(u16::MAX, |()| message.message_type());

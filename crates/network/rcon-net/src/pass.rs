@@ -213,6 +213,7 @@ impl Network {
 
     /// Removes everything of ours.
     pub(crate) fn destroy(&mut self) -> Result<(), NetError> {
+        crate::floating::remove_all().map_err(|source| NetError::Step { step: "remove the floating addresses".to_owned(), source })?;
         let report = self.pass(&Arc::default(), Look::Everything)?;
         self.hands.overlay = None;
         self.hands.containers.clear();

@@ -4,6 +4,7 @@ mod announcing;
 mod bridges;
 mod connection_limit;
 mod firewalled;
+mod floating;
 mod guard;
 mod host;
 mod impostors;

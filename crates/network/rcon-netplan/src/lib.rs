@@ -23,6 +23,7 @@ pub mod dns;
 pub mod drops;
 pub mod egress;
 pub mod firewall;
+pub mod floating;
 pub mod foreign;
 pub mod forwarding;
 pub mod guard;

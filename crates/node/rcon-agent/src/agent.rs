@@ -249,7 +249,7 @@ impl Agent {
     /// The health check of the proxy for routes fails from now on.
     pub async fn withdraw_tasks(&self) -> Withdrawal {
         let withdrawal = self.membership.withdrawals().request(Scope::Node);
-        tokio::join!(self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
+        tokio::join!(self.membership.floating().hand_over(), self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
         withdrawal
     }
 
@@ -300,6 +300,7 @@ impl Wiring {
             until(stop, self.networking.helpers.clone().watch()),
             until(stop, relay),
             until(stop, ingress),
+            until(stop, self.membership.floating().clone().run()),
             until(stop, self.networking.tunnel.relays.clone().resolve_proxy(self.ledger.clone())),
             until(stop, recall),
             until(stop, denials),

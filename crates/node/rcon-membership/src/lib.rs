@@ -9,6 +9,7 @@ pub mod control;
 mod devices;
 pub mod disk_use;
 mod duplicate;
+pub mod floating;
 pub mod host;
 mod ingress;
 mod join_probe;
