@@ -102,6 +102,7 @@ pub fn cluster_view(cluster: &v1::Cluster) -> v1::ClusterView {
         key_generation: cluster.key_generation,
         feature_level: cluster.feature_level,
         relay_port: rcon_proto::relays::managers_port(cluster),
+        floating: cluster.floating.clone(),
     }
 }
 

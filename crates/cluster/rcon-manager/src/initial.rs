@@ -151,6 +151,7 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         key_generation: 0,
         backups: None,
         backup_status: None,
+        floating: None,
         ingress: None,
         encrypt_overlays: true,
         task_history_limit: founding.task_history_limit.map(task_history_limit).transpose()?,

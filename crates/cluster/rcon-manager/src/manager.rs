@@ -80,6 +80,7 @@ impl Manager {
         work.spawn(rcon_spawn::boxed(propose_loop(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(crate::fanout::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(crate::reached_addresses::follow_raft(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(crate::floating::run(Arc::clone(&shared))));
         gate.set(Some(Arc::clone(&shared)));
         Self { shared, gate: gate.clone(), work, counters: Arc::default() }
     }

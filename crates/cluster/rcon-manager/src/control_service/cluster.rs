@@ -28,6 +28,7 @@ fn view(state: &State) -> v1::GetClusterResponse {
     v1::GetClusterResponse {
         cluster: cluster.map(crate::backups::settings::redact),
         architectures: rcon_planner::architectures(state).into_iter().map(str::to_owned).collect(),
+        floating: rcon_planner::floating::status(state),
         revision: state.revision().0,
         nodes: u32::try_from(state.node_count()).unwrap_or(u32::MAX),
         managers: u32::try_from(state.nodes().filter(|(_, n)| n.role() == v1::Role::Manager).count()).unwrap_or(u32::MAX),

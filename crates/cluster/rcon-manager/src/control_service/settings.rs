@@ -17,7 +17,7 @@ use crate::{
 
 /// Changes the settings, and names the nodes whose networks do not follow: a port that is free on most hosts may be taken on one.
 pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) -> Result<v1::UpdateClusterResponse, Failure> {
-    if asked.encrypt_overlays.is_some() {
+    if asked.encrypt_overlays.is_some() || asked.floating.is_some() {
         // Also when the value is stored already: the migration overrides it.
         shared.replica.require_migrated().await?;
     }
@@ -29,6 +29,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         crate::version::require("cluster", asked.version, old.version)?;
         let mut new = changed(old, asked)?;
         crate::backups::settings::update(state, &mut new, asked, rcon_clock::now_ms())?;
+        if let Some(update) = &asked.floating {
+            crate::floating::settings::update(state, &mut new, update, shared.replica.consensus().now_ms())?;
+        }
         crate::services::cluster_ports::check_cluster(state, old, &new)?;
         if !asked.force {
             crate::relays::check_no_worker_is_cut_off(state, old, &new)?;

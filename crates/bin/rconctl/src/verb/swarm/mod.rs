@@ -5,6 +5,7 @@ pub mod automatic_backups;
 mod backup;
 mod ca;
 mod fixed_settings;
+pub mod floating;
 mod init;
 mod join;
 mod join_token;

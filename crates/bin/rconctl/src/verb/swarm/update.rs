@@ -9,14 +9,14 @@ use rcon_types::text::{decode_lossy, read_bytes};
 use super::{
     alerts,
     automatic_backups::{self, key_file},
-    certificate_life, fixed_settings,
+    certificate_life, fixed_settings, floating,
     unlock_key::explained,
 };
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
     reference::parse_prefix,
-    report::{Outcome, Report, invalid},
+    report::{ExitCode, Outcome, Report, invalid},
 };
 
 /// Example: rconctl swarm update --data-path-port 8472
@@ -80,6 +80,12 @@ pub struct Args {
     /// Accept X-Forwarded-* headers and the PROXY protocol from this address or subnet (repeatable; replaces all; '' for none)
     #[arg(long, value_name = "SUBNET")]
     trusted_proxy: Vec<String>,
+    /// Address that one healthy ingress node holds, and that moves when it fails (one per IP family; replaces all; '' for none)
+    #[arg(long, value_name = "ADDRESS")]
+    floating_address: Vec<String>,
+    /// Job to run when the holder changes, with RCON_HOLDER and RCON_HOLDER_ADDRESS in its environment ('' for none)
+    #[arg(long, value_name = "SERVICE")]
+    floating_address_job: Option<String>,
     /// Post alerts to this URL (@FILE or - reads it from a file or standard input; '' turns alerts off)
     #[arg(long, value_name = "URL")]
     alert_url: Option<String>,
@@ -123,6 +129,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 
 async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
     let ingress = args.ingress()?;
+    let floating = floating::update(&args.floating_address, args.floating_address_job.clone())?;
+    let before = if floating.is_some() { Some(automatic_backups::cluster(agent).await?.floating.unwrap_or_default()) } else { None };
     let pools = args.add_addr_pool.iter().map(|pool| parse_prefix("--add-addr-pool", pool)).collect::<Result<_, _>>()?;
     let asked = v1::UpdateClusterRequest {
         data_path_port: args.data_path_port.map(u32::from),
@@ -136,6 +144,7 @@ async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
         certificate_life_s: args.cert_expiry,
         task_history_limit: args.task_history_limit,
         ingress,
+        floating,
         ..Default::default()
     };
     let updated = answer(agent.control().update_cluster(asked)).await?;
@@ -144,14 +153,20 @@ async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
         let nodes = updated.behind.join(", ");
         warnings(&[format!("these nodes have not applied the change yet: {nodes}; `rconctl network inspect` there shows why")]);
     }
-    let done = line("Swarm updated.")?;
+    let holder = if let Some(before) = before { Box::pin(floating::wait_for_holder(agent, before)).await } else { Ok(None) };
+    if holder.is_ok() {
+        line("Swarm updated.")?;
+    }
     if !updated.unlock_key.is_empty() {
         line(explained(&updated.unlock_key))?;
+    }
+    if let Some(holder) = holder? {
+        line(format!("The holder of the floating address is {holder}."))?;
     }
     if args.backup_key.as_ref().is_some_and(|path| !path.is_empty()) {
         automatic_backups::show(agent, &automatic_backups::wait(agent).await?).await?;
     }
-    Ok(done)
+    Ok(ExitCode::SUCCESS)
 }
 
 /// What `--backup-key` asks for. No key is created unless the managers answer.

@@ -16,7 +16,7 @@ use crate::{
     listing,
     output::{InspectFormat, inspect, line},
     report::Outcome,
-    verb::service,
+    verb::{service, swarm::floating},
 };
 
 /// How long a quorum may take to confirm the list of services.
@@ -41,13 +41,19 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let summary = if is_manager && shows_summary { Box::pin(summary(agent)).await } else { None };
     let ingress = known.cluster.as_ref().and_then(|cluster| cluster.ingress.as_ref());
     let Some(format) = args.format.given() else {
-        let summary = [summary.map(|summary| summary.text()), ingress.map(route::settings_text)].map(Option::unwrap_or_default).concat();
+        let summary =
+            [summary.map(|summary| summary.text()), ingress.map(route::settings_text), known.floating.as_ref().map(floating::text)]
+                .map(Option::unwrap_or_default)
+                .concat();
         return line(text(&info).replacen("\nKernel Version: ", &format!("\n{summary}Kernel Version: "), 1).trim_end());
     };
     let mut object = object(&info, &known);
     object["Swarm"]["Summary"] = summary.map(|summary| summary.object()).into();
     if let Some(settings) = ingress {
         object["Swarm"]["Ingress"] = route::settings_object(settings);
+    }
+    if let Some(status) = &known.floating {
+        object["Swarm"]["FloatingAddress"] = floating::object(status);
     }
     if format == "json" { crate::output::json_line(object) } else { inspect(&args.format, vec![object]) }
 }
