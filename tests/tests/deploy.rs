@@ -58,6 +58,7 @@ fn the_tools_that_deploy_is_for_understand_it() {
         "compose/boot",
         "compose/join",
         "compose/ready",
+        "dns-failover/update.sh",
         "wildcard/renew.sh",
     ];
     let scripts = scripts.map(|script| file("deploy").join(script));

@@ -10,7 +10,7 @@ const LAYERS: &[&[&str]] = &[
     &["orchestrator"],
     // Volumes restrict placement, and the commands for volumes use the scheduler's filters. The same holds for outdated nodes.
     &["batch", "outdated", "scheduler", "volumes"],
-    &["first_start", "ingress", "policy", "status"],
+    &["first_start", "floating", "ingress", "policy", "status"],
     &["spec"],
     &["constraint"],
     &["cron", "directories", "pending_detail", "platform", "protection", "timers"],

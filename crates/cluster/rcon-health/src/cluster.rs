@@ -38,6 +38,8 @@ pub struct Cluster {
     pub safeguards: Safeguards,
     #[serde(skip)]
     pub failed_releases: Vec<FailedRelease>,
+    #[serde(skip)]
+    pub floating: Option<rcon_proto::v1::FloatingStatus>,
 }
 
 impl Cluster {

@@ -20,6 +20,7 @@ mod encryption;
 mod fanout;
 #[cfg(test)]
 mod fixture;
+mod floating;
 mod images;
 mod ingress;
 pub mod initial;

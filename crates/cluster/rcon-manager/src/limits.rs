@@ -72,6 +72,12 @@ pub const CONFLICT_RETRIES: usize = 5;
 pub const FOLLOWED: Duration = Duration::from_secs(4);
 /// How often the nodes are looked at meanwhile.
 pub const FOLLOWED_LOOK: Duration = Duration::from_millis(100);
+/// How long a possible holder of the floating address may take to answer a probe.
+pub const SUCCESSOR_PROBE: Duration = Duration::from_millis(300);
+/// The most of them that are probed for one move.
+pub const SUCCESSORS_PROBED: usize = 32;
+/// A quorum that takes longer to confirm a read was interrupted.
+pub const PROMPT_READ: Duration = Duration::from_millis(400);
 /// Deadline of a request between managers.
 pub const PEER_DEADLINE: Duration = Duration::from_secs(2);
 

@@ -12,6 +12,7 @@ mod cron;
 mod dependencies;
 pub mod directories;
 mod first_start;
+pub mod floating;
 mod ingress;
 mod orchestrator;
 pub mod outdated;

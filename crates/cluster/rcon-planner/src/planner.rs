@@ -132,6 +132,11 @@ impl Cache {
                 _ => {}
             }
         }
+        if let Some(job) = crate::floating::job_id(state)
+            && changed.iter().any(|key| matches!(key, ObjectKey::Cluster | ObjectKey::Node(_)))
+        {
+            self.decide_again(job, Slot::Number(1));
+        }
         // A reader without a claim gets no new version when the directory gets a writer, or another copy.
         if changed.iter().any(|key| matches!(key, ObjectKey::Volumes | ObjectKey::Service(_))) {
             for id in volumes::directory_readers(state) {

@@ -132,7 +132,9 @@ impl Group<'_, '_> {
                 }
                 Binding::Free => {
                     let placer = placer.get_or_insert_with(|| Placer::resume(batch, self.template, tasks_on, self.now_ms));
-                    let best = placer.best(batch.tables);
+                    let avoided = crate::floating::avoided_node(self.state, &self.template.service_name);
+                    let best = avoided.and_then(|avoided| placer.best_where(batch.tables, &|node| node != avoided));
+                    let best = best.or_else(|| placer.best(batch.tables));
                     // Only new tasks follow, and they have the same needs.
                     if best.is_none() && class == Class::New && !may_be_bound && self.outdated_nodes().is_empty() {
                         cursor.skip_rest();

@@ -4,6 +4,7 @@ mod dependencies;
 mod devices;
 mod directories;
 mod finished_work;
+mod floating;
 mod harness;
 mod jobs;
 mod nodes;

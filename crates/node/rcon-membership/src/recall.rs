@@ -47,6 +47,9 @@ impl RecallHandler for RecallService {
         let source = rcon_rpc::remote_address(&request).map(|source| source.ip().to_canonical()).filter(|ip| !ip.is_loopback());
         let seen = source.map(|ip| Address::from_ip(ip, said.port()));
         view.link.recalled_at(manager, std::iter::once(said).chain(seen).collect());
+        if let Ok(lost) = rcon_types::NodeId::from_slice(&request.get_ref().lost_manager_id) {
+            view.link.abandon(lost);
+        }
         Ok(Response::new(v1::RecallResponse {}))
     }
 }

@@ -225,6 +225,7 @@ impl Session {
                     Ok(Ok(None)) => return lost("the manager closed the session"),
                     Ok(Ok(Some(message))) => message,
                 },
+                () = self.link.abandoned.notified() => return lost("the leader cannot reach the manager"),
                 () = sleep_until(next_beat) => {
                     next_beat = Instant::now() + limits::BEAT * self.link.interval().seconds();
                     if up.try_send(self.beat()).is_err() { return lost("could not send a heartbeat to the manager") }

@@ -70,6 +70,8 @@ pub struct ManagerLink {
     interval_ms: AtomicU32,
     /// The fingerprint of this node's conditions.
     conditions: AtomicU64,
+    /// Notified when the session's manager is known to be lost.
+    pub(crate) abandoned: tokio::sync::Notify,
 }
 
 impl ManagerLink {
@@ -87,6 +89,7 @@ impl ManagerLink {
             behind_nat: watch::Sender::new(false),
             interval_ms: AtomicU32::new(0),
             conditions: AtomicU64::new(0),
+            abandoned: tokio::sync::Notify::new(),
             refusal: watch::Sender::new(None),
             remote_session: watch::Sender::new(None),
         }
@@ -164,6 +167,13 @@ impl ManagerLink {
             if self.moved.swap(Some(moved.clone())).as_ref() != Some(&moved) {
                 info!(%manager, address = %moved.1[0], "a manager connected from a new address");
             }
+        }
+    }
+
+    /// Ends the session if it is with this manager, whose host the leader has found silent.
+    pub fn abandon(&self, manager: NodeId) {
+        if self.current().is_some_and(|current| current.node == Some(manager)) {
+            self.abandoned.notify_one();
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod containers;
 mod lost_hosts;
+mod floating;
 mod networks;
 mod nodes;
 mod pending;
@@ -161,6 +162,7 @@ pub fn find(cluster: &Cluster, reports: &Reports, now_ms: u64) -> Vec<Problem> {
     problems.extend(of_services(cluster, now_ms));
     problems.extend(safeguards::find(cluster));
     problems.extend(networks::find(cluster));
+    floating::add(cluster, &mut problems);
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
     lost_hosts::absorb(cluster, problems)
 }

@@ -47,6 +47,8 @@ pub(crate) struct Context<'a> {
     /// Why the current specification waits for its dependencies, if it does.
     pub waiting_reason: Option<String>,
     pub primaries: Primaries<'a>,
+    /// The variables of new tasks if it is the job of the floating address; otherwise empty.
+    pub floating_env: Vec<String>,
     is_paired: OnceCell<bool>,
     /// Whether any node that could run it has a platform of its image.
     has_platform: OnceCell<bool>,
@@ -70,6 +72,7 @@ impl<'a> Context<'a> {
             clock,
             waiting_reason,
             primaries: Primaries::new(state),
+            floating_env: crate::floating::job_environment(state, &spec.name),
             is_paired: OnceCell::new(),
             has_platform: OnceCell::new(),
             run_template: OnceCell::new(),
@@ -111,7 +114,7 @@ impl<'a> Context<'a> {
     /// The order of replacements; `None` if it depends on the tasks. A slot has one set of sidecars, and one task has a fixed address.
     pub fn order(&self) -> Option<v1::UpdateOrder> {
         let is_fixed = self.spec.networks().iter().any(v1::NetworkAttachment::has_fixed_address);
-        if is_fixed || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
+        if is_fixed || !self.floating_env.is_empty() || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
     }
 
     /// Whether a task has exited with 0, and that is all that its service asks for. One with a route is meant to serve.
@@ -167,7 +170,7 @@ impl<'a> Context<'a> {
 
     /// False between the runs of a scheduled job. The run of another job never ends: a node that joins later takes part in it.
     pub fn job_is_running(&self) -> bool {
-        self.job().iteration > 0 && self.job().finished_ms == 0
+        self.job().iteration > 0 && (self.job().finished_ms == 0 || !self.floating_env.is_empty())
     }
 
     /// The status of a scheduled job whose run ends now. A time that has passed during the run is made up, unless the job skips those.

@@ -18,7 +18,8 @@ impl SlotPlanner<'_> {
             return self.remove();
         }
         let iteration = context.job().iteration;
-        let in_this_run = |task: &v1::Task| origin(task).job_iteration >= iteration;
+        let has_current_holder = |task: &v1::Task| context.floating_env.is_empty() || origin(task).env == context.floating_env;
+        let in_this_run = |task: &v1::Task| origin(task).job_iteration >= iteration && has_current_holder(task);
         self.acknowledge_ended_tasks();
         let stays = |task: &v1::Task| in_this_run(task) && (context.is_current(task) || context.finishes_run(task));
         for (id, _) in self.live.clone().into_iter().filter(|(_, task)| !stays(task)) {

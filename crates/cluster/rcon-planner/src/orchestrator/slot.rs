@@ -96,6 +96,7 @@ impl<'a> SlotPlanner<'a> {
 
     /// Creates a task, held at READY if it has to wait for its restart delay or for another task.
     pub fn create(&mut self, mut origin: v1::TaskOrigin) {
+        origin.env.clone_from(&self.context.floating_env);
         origin.stop_first = self.stops_first();
         origin.stop_wait_ms = self.longest_stop_ms();
         origin.listen_wait = self.listen_wait(origin.cause()).map(Box::new);

@@ -23,6 +23,10 @@ pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::No
         mount.read_only = false;
     }
     let mut request = task_template::expand(&container, &context)?;
+    for variable in task.origin.iter().flat_map(|origin| &origin.env) {
+        request.env.retain(|own| own.split('=').next() != variable.split('=').next());
+        request.env.push(variable.clone());
+    }
     request.name.clone_from(&context.task_name);
     (request.restart, request.auto_remove) = (None, false);
     request.command.splice(..0, spec.entrypoint_args.iter().cloned());
