@@ -143,10 +143,11 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         Ending::Daemon => None,
     };
     stop.cancel();
-    tokio::join!(agent.shut_down(), docker.join_all());
     if ending == Ending::Host {
-        shutdown::keeping_systemd_waiting("stopping containers", rcon_operations::stop_containers(&engine)).await;
+        shutdown::keeping_systemd_waiting("stopping containers", Box::pin(agent.stop_containers())).await;
+        shutdown::keeping_systemd_waiting("handing over tasks and volumes", Box::pin(agent.hand_over())).await;
     }
+    tokio::join!(agent.shut_down(), docker.join_all());
     engine.close().await;
     local.await?.context("the local socket failed")
 }

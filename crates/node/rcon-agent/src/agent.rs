@@ -57,6 +57,7 @@ use rcon_peers::{
     recall, reverse,
     volumes::ClusterVolumes,
 };
+use rcon_proto::v1;
 use rcon_rpc::{
     Routes,
     v1::{
@@ -73,12 +74,13 @@ use rcon_session::{
 };
 use rcon_spawn::BoxFuture;
 use rcon_types::{ContainerId, Failure, FailureKind, Revision};
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
+    limits::{SHUTDOWN_ANNOUNCEMENT, SHUTDOWN_REPORTS},
     standby,
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
@@ -145,6 +147,9 @@ pub struct Agent {
     operations: Operations,
     routes: Routes,
     stop: CancellationToken,
+    /// Ends the restarts of containers by their policies.
+    stop_restarts: CancellationToken,
+    peers: Peers,
     tasks: Vec<JoinHandle<()>>,
     log_forwarder: LogForwarder,
 }
@@ -206,7 +211,8 @@ impl Agent {
             tasks.extend(wiring.serve_metrics(&stop).await);
             wiring.membership.resume().await;
             // Not earlier: what it starts may be on networks of the cluster.
-            tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
+            let stop_restarts = stop.child_token();
+            tasks.push(until(&stop_restarts, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
             tasks.extend(wiring.spawn_image_loops(&operations, &stop));
             let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
             let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
@@ -221,6 +227,8 @@ impl Agent {
                 operations,
                 routes,
                 stop,
+                stop_restarts,
+                peers: wiring.peers,
                 tasks,
                 log_forwarder: wiring.log_forwarder,
             })
@@ -248,9 +256,38 @@ impl Agent {
     /// Takes this node's tasks out of DNS, VIPs and the routing mesh, and lets them drain. They stay out while the result is held.
     /// The health check of the proxy for routes fails from now on.
     pub async fn withdraw_tasks(&self) -> Withdrawal {
+        let _ = timeout(SHUTDOWN_ANNOUNCEMENT, self.announce_shutdown()).await;
         let withdrawal = self.membership.withdrawals().request(Scope::Node);
         tokio::join!(self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
         withdrawal
+    }
+
+    /// Returns when the managers assign no more tasks to this node, and take no withdrawal of its tasks for a failure.
+    async fn announce_shutdown(&self) {
+        self.membership.announce_host_shutdown().await;
+        if self.membership.view().is_some_and(|view| view.link.current().is_some()) {
+            let _ = self.ledger.watch().wait_for(|set| is_announced(set)).await;
+        }
+    }
+
+    /// Stops all containers, because the host goes down. The session and the standbys keep running.
+    pub async fn stop_containers(&self) {
+        self.stop_restarts.cancel();
+        rcon_operations::stop_containers(&self.operations.system.engine).await;
+    }
+
+    /// After [`Agent::stop_containers`]: sends the last snapshots to the standbys, and waits for the managers to store the ends of the tasks.
+    pub async fn hand_over(&self) {
+        let report = async {
+            let mut sets = self.ledger.watch();
+            let stored = sets.wait_for(|set| !is_announced(set) || !set.tasks.iter().any(v1::Task::is_active));
+            if timeout(SHUTDOWN_REPORTS, stored).await.is_err() {
+                warn!("no manager has confirmed the end of this node's tasks");
+            }
+        };
+        let last =
+            standby::LastSnapshots { engine: &self.operations.system.engine, peers: &self.peers, orders: self.ledger.replica_orders() };
+        tokio::join!(report, Box::pin(last.send_all()));
     }
 
     /// Stops the agent; containers, networks, tunnel and names go on.
@@ -514,6 +551,10 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         mended: 0,
     };
     Ok((Arc::new(networking), reconciler))
+}
+
+fn is_announced(set: &v1::Assignments) -> bool {
+    set.node.as_ref().is_some_and(v1::Node::is_shutting_down)
 }
 
 fn internal(what: &str, error: &dyn std::fmt::Display) -> Failure {

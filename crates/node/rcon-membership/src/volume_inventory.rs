@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::join_all;
-use rcon_engine::{Engine, Event, EventKind, MountPointSource, PathContent, PathReader, VolumeContent, VolumeSummary, VolumeUse};
+use rcon_engine::{
+    Engine, Event, EventKind, MountPointSource, PathContent, PathReader, ReplicaInfo, VolumeContent, VolumeSummary, VolumeUse,
+};
 use rcon_proto::{
     Bytes,
     binds::is_path,
@@ -170,7 +172,9 @@ impl VolumeInventory {
             let read = join_all(batch.iter().map(|(path, reader)| reader.read(path)).collect::<Vec<_>>()).await;
             seen.extend(batch.iter().map(|(path, _)| (*path).clone()).zip(read));
         }
-        let report = to_wire(with_paths(self.engine.volume_inventory().await?, seen));
+        let mut summaries = self.engine.volume_inventory().await?;
+        self.engine.replicas().values().for_each(|image| assume_intact(&mut summaries, image));
+        let report = to_wire(with_paths(summaries, seen));
         let is_known = |stored: &Stored| {
             stored.report == report
                 && stored.recipient == *recipient
@@ -195,6 +199,17 @@ impl VolumeInventory {
         }
         *stored = Some(Stored { report, recipient: (recipient.0.clone(), answer.epoch), answered: times_asked, at: Instant::now() });
         Ok(Some(answer))
+    }
+}
+
+/// An image is unmounted for a remount, and by the init system at a shutdown. Its volumes are not lost then, and their standby must
+/// keep accepting snapshots.
+fn assume_intact(summaries: &mut [VolumeSummary], image: &ReplicaInfo) {
+    let is_intact = image.is_read_only || image.mount_error.is_none();
+    for summary in
+        summaries.iter_mut().filter(|summary| is_intact && summary.missing_mount.is_some() && image.volumes.contains(&summary.name))
+    {
+        summary.content = if summary.had_files { VolumeContent::Data } else { VolumeContent::InUse };
     }
 }
 
@@ -292,6 +307,18 @@ mod tests {
             had_files: true,
             equals_seed: false,
         }
+    }
+
+    #[test]
+    fn a_volume_is_not_lost_while_its_image_is_merely_unmounted() {
+        let content = |is_read_only, mount_error: Option<&str>| {
+            let mut summaries = [gone("/a", true)];
+            let (volumes, mount_error) = ([summaries[0].name.clone()].into(), mount_error.map(str::to_owned));
+            assume_intact(&mut summaries, &ReplicaInfo { volumes, is_read_only, mount_error, ..Default::default() });
+            summaries[0].content
+        };
+        assert_eq!([content(false, None), content(true, Some("I/O error"))], [VolumeContent::Data; 2]);
+        assert_eq!(content(false, Some("bad superblock")), VolumeContent::Lost);
     }
 
     #[test]

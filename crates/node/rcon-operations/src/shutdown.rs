@@ -1,4 +1,4 @@
-//! Stops all containers when the host goes down, while its network and file systems are still there.
+//! Stops all containers when the host goes down, while its network and file systems are still there; or those of some volumes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +8,7 @@ use std::{
 use futures::future::join_all;
 use rcon_engine::{ContainerRecord, Engine, IpcNamespace, ListFilter, PidNamespace};
 use rcon_networking::attachments::{NetworkMode, Notes};
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, VolumeName};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -26,6 +26,22 @@ pub async fn stop_containers(engine: &Engine) {
         let stop = |id: ContainerId| async move {
             if let Err(error) = engine.stop_for_host_shutdown(id, left).await {
                 warn!(container = %id.short(), %error, "could not stop a container");
+            }
+        };
+        join_all(group.into_iter().map(stop)).await;
+    }
+}
+
+/// Stops the containers that mount one of these volumes, in the same order. Their tasks count as neither completed nor failed.
+pub async fn interrupt_containers(engine: &Engine, volumes: &BTreeSet<VolumeName>) {
+    let mut running = engine.list(ListFilter::Running);
+    running.retain(|record| record.mounts.iter().filter_map(|point| point.volume()).any(|name| volumes.contains(name)));
+    for group in stop_order(running.iter().map(|record| (record.id, dependencies(record))).collect()) {
+        let stop = |id: ContainerId| async move {
+            match engine.interrupt(id).await {
+                Ok(()) if id.task().is_some() => {}
+                Ok(()) => warn!(container = %id.short(), ?volumes, "stopped a container for its volume; `rconctl start` runs it again"),
+                Err(error) => warn!(container = %id.short(), %error, "could not stop a container"),
             }
         };
         join_all(group.into_iter().map(stop)).await;

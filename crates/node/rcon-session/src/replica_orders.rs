@@ -2,12 +2,17 @@
 //!
 //! They are never stored: a host that returns must not write to a volume that was promoted elsewhere meanwhile.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
+use rcon_engine::ReplicaInfo;
 use rcon_proto::v1::{self, ReplicaAction};
 use rcon_types::{Failure, FailureKind, MutexExt};
 use tokio::{
-    sync::watch,
+    sync::{Mutex as AsyncMutex, OwnedMutexGuard, watch},
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -21,6 +26,9 @@ pub struct ReplicaOrders {
     /// Whether a manager or a task waits for this node to ask for orders.
     wanted: watch::Sender<bool>,
     notes: Mutex<BTreeMap<u64, Notes>>,
+    /// When the last list of orders came.
+    answered: Mutex<Option<Instant>>,
+    locks: Mutex<BTreeMap<u64, Arc<AsyncMutex<()>>>>,
 }
 
 /// What a node knows of an image only in memory. Fields without a comment are as in [`v1::ReplicaStatus`].
@@ -81,6 +89,7 @@ impl ReplicaOrders {
     pub fn replace(&self, orders: Vec<v1::ReplicaOrder>) {
         let orders: BTreeMap<_, _> = orders.into_iter().filter_map(|order| Some((order.replication.as_ref()?.id, order))).collect();
         self.notes.locked().retain(|id, _| orders.contains_key(id));
+        *self.answered.locked() = Some(Instant::now());
         self.entries.send_if_modified(|entries| {
             let is_changed = !entries.values().map(|entry| &entry.order).eq(orders.values());
             let replaced = entries.iter().filter(|(id, entry)| orders.get(*id).map(essentials) != Some(essentials(&entry.order)));
@@ -91,6 +100,21 @@ impl ReplicaOrders {
             }
             is_changed
         });
+    }
+
+    /// Whether a manager's orders have arrived within this time.
+    pub fn is_answered_within(&self, time: Duration) -> bool {
+        self.answered.locked().is_some_and(|answered| answered.elapsed() < time)
+    }
+
+    /// Excludes others from carrying out an order for an image, and from sending its snapshots. Read the order afterwards.
+    pub async fn lock(&self, id: u64) -> OwnedMutexGuard<()> {
+        let lock = {
+            let mut locks = self.locks.locked();
+            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+            locks.entry(id).or_default().clone()
+        };
+        lock.lock_owned().await
     }
 
     /// What this process knows of an image beyond its files.
@@ -130,17 +154,50 @@ impl ReplicaOrders {
         self.entries.send_modify(|_| {});
     }
 
-    /// Returns when this node is the primary of a task's replicated volumes, and they are writable. `holds` says whether an image
-    /// has a volume now.
-    pub async fn until_served(&self, task: &v1::Task, holds: impl Fn(u64, &str) -> bool) -> Result<(), Failure> {
+    /// Whether no container may start with an image's volumes for now: they await a remount, or are being handed over.
+    pub fn is_suspended(&self, id: u64, image: &ReplicaInfo) -> bool {
+        image.sealed || image.is_read_only || self.notes.locked().get(&id).is_some_and(|notes| notes.is_leaving)
+    }
+
+    /// Returns when this node is the primary of a task's replicated volumes, and they are writable. `image` gives an image as it is now.
+    pub async fn until_served(&self, task: &v1::Task, image: impl Fn(u64) -> ReplicaInfo) -> Result<(), Failure> {
         let mut entries = self.watch();
         for volume in &task.volumes {
-            while volume.replicated && !is_served(&entries.borrow_and_update(), volume, &holds)? {
+            while volume.replicated && !self.is_served(&entries.borrow_and_update(), volume, &image)? {
                 self.set_wanted(true);
                 let _ = timeout(REPLICA_POLL, entries.changed()).await;
             }
         }
         Ok(())
+    }
+
+    fn is_served(
+        &self,
+        entries: &BTreeMap<u64, Progress>,
+        volume: &v1::TaskVolume,
+        image: impl Fn(u64) -> ReplicaInfo,
+    ) -> Result<bool, Failure> {
+        let name = &volume.name;
+        for (id, entry) in
+            entries.iter().filter(|(_, entry)| entry.order.replication.as_ref().is_some_and(|own| own.volumes.contains(name)))
+        {
+            let image = image(*id);
+            match (entry.order.action(), &entry.failure) {
+                // A remount or the leader's next step ends that.
+                (ReplicaAction::Serve, _) if self.is_suspended(*id, &image) || (entry.done && image.is_broken) => {}
+                (ReplicaAction::Serve, _) if entry.done && image.volumes.iter().any(|own| own.as_str() == name) => return Ok(true),
+                // The order is about a removed volume of that name. The managers replace it when they hear of the removal.
+                (ReplicaAction::Serve, _) if entry.done && !volume.must_exist => {}
+                (ReplicaAction::Serve, _) if entry.done => {
+                    return Err(Failure::new(FailureKind::NotFound, format!("volume `{name}` is missing in its image on this node")));
+                }
+                (ReplicaAction::Serve | ReplicaAction::Convert, Some(failure)) => {
+                    return Err(failure.clone().during(format!("could not prepare the replicated volume `{name}`")));
+                }
+                _ => {}
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -151,28 +208,35 @@ fn essentials(order: &v1::ReplicaOrder) -> (i32, v1::Replication) {
     (order.action, v1::Replication { former_ids, failure, arming, arming_step, last_failover, ..whole })
 }
 
-fn is_served(entries: &BTreeMap<u64, Progress>, volume: &v1::TaskVolume, holds: impl Fn(u64, &str) -> bool) -> Result<bool, Failure> {
-    let name = &volume.name;
-    for (id, entry) in entries.iter().filter(|(_, entry)| entry.order.replication.as_ref().is_some_and(|own| own.volumes.contains(name))) {
-        match (entry.order.action(), &entry.failure) {
-            (ReplicaAction::Serve, _) if entry.done && holds(*id, name) => return Ok(true),
-            // The order is about a removed volume of that name. The managers replace it when they hear of the removal.
-            (ReplicaAction::Serve, _) if entry.done && !volume.must_exist => {}
-            (ReplicaAction::Serve, _) if entry.done => {
-                return Err(Failure::new(FailureKind::NotFound, format!("volume `{name}` is missing in its image on this node")));
-            }
-            (ReplicaAction::Serve | ReplicaAction::Convert, Some(failure)) => {
-                return Err(failure.clone().during(format!("could not prepare the replicated volume `{name}`")));
-            }
-            _ => {}
-        }
-    }
-    Ok(false)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn image() -> ReplicaInfo {
+        ReplicaInfo { volumes: ["data".parse().unwrap()].into(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_task_waits_for_a_remount_or_a_new_step_and_does_not_fail() {
+        let orders = ReplicaOrders::default();
+        let replication = Some(v1::Replication { id: 7, volumes: vec!["data".to_owned()], ..Default::default() });
+        orders.replace(vec![v1::ReplicaOrder { action: ReplicaAction::Serve.into(), replication, ..Default::default() }]);
+        let volume = v1::TaskVolume { name: "data".to_owned(), must_exist: true, ..Default::default() };
+        let check = |image: ReplicaInfo| orders.is_served(&orders.entries.borrow(), &volume, |_| image.clone()).ok();
+        let failure = Some(Failure::new(FailureKind::FailedPrecondition, "refused"));
+        orders.update(7, Progress { failure, ..orders.get(7).unwrap() });
+        let images = [
+            ReplicaInfo { sealed: true, ..image() },
+            ReplicaInfo { is_read_only: true, ..image() },
+            ReplicaInfo { is_broken: true, ..image() },
+        ];
+        assert_eq!(images.clone().map(check), [Some(false), Some(false), None]);
+        orders.update(7, Progress { done: true, ..orders.get(7).unwrap() });
+        assert_eq!(images.map(check), [Some(false); 3]);
+        assert_eq!(check(image()), Some(true));
+        orders.note(7, |notes| notes.is_leaving = true);
+        assert_eq!(check(image()), Some(false));
+    }
 
     #[test]
     fn a_volume_is_served_only_while_the_order_that_was_carried_out_is_current() {
@@ -182,7 +246,9 @@ mod tests {
             orders.replace(vec![v1::ReplicaOrder { action: action.into(), replication: Some(replication.clone()), ..Default::default() }]);
         };
         let volume = |must_exist| v1::TaskVolume { name: name.clone(), must_exist, ..Default::default() };
-        let check = |must_exist, is_in_image| is_served(&orders.entries.borrow(), &volume(must_exist), |_, _| is_in_image);
+        let check = |must_exist, is_in_image: bool| {
+            orders.is_served(&orders.entries.borrow(), &volume(must_exist), |_| if is_in_image { image() } else { ReplicaInfo::default() })
+        };
         let served = || check(true, true).unwrap();
         give(ReplicaAction::Serve);
         assert!(!served());

@@ -56,6 +56,12 @@ impl Withdrawals {
         self.held.borrow().iter().any(|scope| scope.contains(task))
     }
 
+    /// Whether all tasks are withdrawn, which only the host's shutdown asks for.
+    #[must_use]
+    pub fn is_host_stopping(&self) -> bool {
+        self.held.borrow().contains(&Scope::Node)
+    }
+
     /// Changes whenever a withdrawal begins or ends.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Vec<Scope>> {

@@ -48,10 +48,14 @@ pub(super) async fn run(engine: &Engine, ledger: &Ledger, members: &Members) {
         let asked = v1::SyncReplicasRequest { replicas, fingerprint };
         let call =
             view.link.ask("about replicated volumes", asked, |mut manager, request| async move { manager.sync_replicas(request).await });
+        let mut sessions = view.link.remote_sessions();
+        // The session finds a live manager sooner than the call, which would try the dead one again.
+        let has_new_session = async { while sessions.changed().await.is_ok() && sessions.borrow().is_none() {} };
         // The call after a dropped one is answered at once, and is not dropped: frequent changes must not keep orders away.
         let answer = tokio::select! {
             answer = Box::pin(call) => Some(answer),
             _ = entries.changed(), if fingerprint != 0 => None,
+            () = has_new_session => None,
         };
         fingerprint = 0;
         match answer {

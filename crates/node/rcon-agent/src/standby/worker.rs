@@ -12,7 +12,7 @@ use rcon_types::{Backoff, Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use super::{sender::Sender, wire};
+use super::{last_snapshot::Requests, sender::Sender, set_aside, wire};
 use crate::limits::{REPLICA_LONG_RETRY, REPLICA_PATIENCE, REPLICA_RETRY};
 
 pub(super) struct Worker {
@@ -22,6 +22,7 @@ pub(super) struct Worker {
     /// They remove the containers of finished tasks with a volume.
     pub(super) volumes: Volumes,
     pub(super) inventory: VolumeInventory,
+    pub(super) requests: Requests,
 }
 
 impl Worker {
@@ -34,6 +35,11 @@ impl Worker {
         let (mut backoff, mut failing_since) = (Backoff::new(REPLICA_RETRY.0, REPLICA_RETRY.1), None);
         while !superseded.is_cancelled() {
             let (begun, was_done) = (Instant::now(), progress.done);
+            let lock = if !was_done || action == ReplicaAction::Serve { Some(self.ledger.replica_orders().lock(id).await) } else { None };
+            // The volumes may have been sealed in a later step meanwhile, which this order must not undo.
+            if superseded.is_cancelled() {
+                return;
+            }
             let outcome = match action {
                 _ if !was_done => Box::pin(self.apply(&progress.order, &replication, &mut sender)).await,
                 ReplicaAction::Serve if replication.standby().is_none() => Ok(()),
@@ -46,6 +52,7 @@ impl Worker {
                 }
                 _ => return superseded.cancelled().await,
             };
+            drop(lock);
             let pause = match outcome {
                 Ok(()) => {
                     if !was_done || progress.failure.is_some() {
@@ -58,7 +65,7 @@ impl Worker {
                 }
                 Err(failure) => {
                     // A long conversion is not tried twice while its tasks are stopped.
-                    let is_conversion = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert);
+                    let is_conversion = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert | ReplicaAction::SetAside);
                     let since = failing_since.get_or_insert(if is_conversion { begun } else { Instant::now() });
                     let is_lasting = since.elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
                     if is_lasting && progress.failure.is_none() {
@@ -91,6 +98,8 @@ impl Worker {
         match action {
             ReplicaAction::Wait => return Ok(()),
             ReplicaAction::Discard => return Ok(engine.discard_replica(id).await?),
+            // The image keeps its term, by which the check tells that its volumes are obsolete.
+            ReplicaAction::SetAside => return Box::pin(set_aside::run(self, replication, &info.volumes)).await,
             ReplicaAction::Convert | ReplicaAction::Receive => engine.create_replica(id, settings.size_bytes).await?,
             _ => {}
         }
@@ -107,7 +116,7 @@ impl Worker {
             ReplicaAction::Revert => engine.revert_volumes(id).await?,
             ReplicaAction::Serve => return Ok(engine.unseal_replica(id).await?),
             ReplicaAction::HandOver => return Box::pin(sender.send(true)).await,
-            ReplicaAction::Receive | ReplicaAction::Wait | ReplicaAction::Discard => return Ok(()),
+            ReplicaAction::Receive | ReplicaAction::Wait | ReplicaAction::Discard | ReplicaAction::SetAside => return Ok(()),
         }
         self.inventory.publish().await;
         Ok(())

@@ -70,6 +70,10 @@ pub struct Observed {
     pub image_warning: Option<Failure>,
     /// The name of a container that has to end before this one may start ([`Footprint::rival`](super::Footprint::rival)).
     pub rival: Option<String>,
+    /// Whether the host is shutting down.
+    pub host: HostState,
+    /// One of its replicated volumes awaits a remount, or is being handed over.
+    pub awaits_volume: bool,
     /// Of a sidecar: a service whose container is not yet as its next creation or start needs it.
     pub awaited_primary: Option<String>,
     /// Of a sidecar: its last start has joined a namespace that a restart of the primary has replaced since.
@@ -108,6 +112,8 @@ impl Observed {
             outcome: None,
             image_warning: None,
             rival: None,
+            host: HostState::Up,
+            awaits_volume: false,
             awaited_primary: None,
             has_lost_namespace: false,
             post_start: PostStart::Unknown,
@@ -122,6 +128,17 @@ impl Observed {
             since_exit: Duration::ZERO,
         }
     }
+}
+
+/// How far the host's shutdown is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HostState {
+    /// It has not begun.
+    Up,
+    /// It has begun, but the managers may still assign tasks to this node.
+    Stopping,
+    /// The managers know of it.
+    Announced,
 }
 
 /// The state of a run's `post_start` hooks.

@@ -13,6 +13,7 @@ mod checks;
 mod executor;
 mod in_flight;
 mod inputs;
+mod interruption;
 mod markers;
 mod occupancy;
 mod readiness;
@@ -30,7 +31,7 @@ mod traffic;
 mod worker;
 
 pub use executor::TaskFiles;
-pub use inputs::{Answer, Assigned, Assignment, Observed, PostStart, Reply, VolumeCheck};
+pub use inputs::{Answer, Assigned, Assignment, HostState, Observed, PostStart, Reply, VolumeCheck};
 pub use markers::{StartMarkers, Started};
 pub use runner::Runner;
 pub use secret_files::SecretFiles;

@@ -13,6 +13,7 @@ use rcon_types::cluster::HOST_DOWN;
 
 use super::{
     inputs::{Assigned, Assignment, Observed, PostStart},
+    interruption,
     markers::Started,
     readiness::{self, Readiness},
     restart::{EndedRun, local_restart_delay},
@@ -76,7 +77,8 @@ pub fn step(assignment: &Assignment, observed: &Observed) -> Step {
     let is_running = matches!(observed.container, Some(TaskContainer { run: TaskRun::Running { .. }, .. }));
     let action = match assignment {
         Assignment::Assigned(assigned) if !assigned.task.state().is_finished() => {
-            let Step { status, action } = with_volumes(unfinished(assigned, observed), &assigned.task, observed);
+            let next = interruption::adjust(unfinished(assigned, observed), assigned, observed);
+            let Step { status, action } = with_volumes(next, &assigned.task, observed);
             let status = status.map(|status| status::with_warning(status, observed.image_warning.as_ref(), &assigned.task));
             return Step { status, action };
         }

@@ -6,7 +6,7 @@ use rcon_membership::limits;
 use rcon_operations::{Primary, TaskRun};
 use rcon_proto::v1::{self, TaskState, TaskStatus};
 use rcon_session::reports::Statuses;
-use rcon_types::{Failure, FailureKind, TaskId};
+use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -18,7 +18,7 @@ use super::{
     checks::Checks,
     executor::Executor,
     in_flight::Requests,
-    inputs::{Assigned, Assignment, Observed, PostStart},
+    inputs::{Assigned, Assignment, HostState, Observed, PostStart},
     markers::Started,
     readiness::{self, Readiness},
     request::container_request,
@@ -134,6 +134,8 @@ impl Worker {
         self.observed.rival =
             footprint.filter(|_| may_start).and_then(|footprint| occupancy.rival(&footprint, &self.executor.operations.volumes));
         self.check(assignment);
+        self.observed.host = self.host();
+        self.observed.awaits_volume = !has_process && self.awaits_volume(assignment);
         if let Assignment::Assigned(assigned) = assignment {
             self.template = Some(assigned.template.clone());
             self.observe_primaries(assigned);
@@ -141,6 +143,37 @@ impl Worker {
         if running.is_some() {
             self.background.watch_volumes(&self.executor.operations, self.id, &self.observed);
         }
+    }
+
+    fn host(&self) -> HostState {
+        if !self.executor.membership.withdrawals().is_host_stopping() {
+            return HostState::Up;
+        }
+        let is_announced = self.executor.ledger.current().node.as_ref().is_some_and(v1::Node::is_shutting_down);
+        if is_announced { HostState::Announced } else { HostState::Stopping }
+    }
+
+    /// Also looks at the container, which may mount volumes that the task has no claim on.
+    fn awaits_volume(&self, assignment: &Assignment) -> bool {
+        let Assignment::Assigned(assigned) = assignment else { return false };
+        let (engine, orders) = (&self.executor.operations.system.engine, self.executor.ledger.replica_orders());
+        let suspended = engine.replicas().into_iter().filter(|(id, image)| orders.is_suspended(*id, image));
+        suspended.flat_map(|(_, image)| image.volumes).any(|name| {
+            let container = engine.inspect(ContainerId::of_task(self.id));
+            assigned.task.volumes.iter().any(|claim| claim.name == name.as_str())
+                || container.is_ok_and(|record| record.mounts.iter().any(|point| point.volume() == Some(&name)))
+        })
+    }
+
+    /// A failure while a volume is being remounted or handed over is not the task's, which is tried again afterwards.
+    fn is_own_failure(&self) -> bool {
+        let assignment = self.assignment.borrow().clone();
+        !self.awaits_volume(&assignment)
+    }
+
+    /// Whether a preparation or a start that is in progress may go on.
+    fn may_proceed(&self, assignment: &Assignment) -> bool {
+        is_wanted(assignment) && !self.executor.membership.withdrawals().is_host_stopping()
     }
 
     fn observe_primaries(&mut self, assigned: &Assigned) {
@@ -215,12 +248,12 @@ impl Worker {
             Action::Wait => self.changed().await,
             Action::WaitFor(limit) => timeout(limit, self.changed()).await.unwrap_or(()),
             Action::Prepare => {
-                let failure = Box::pin(self.prepare()).await.err();
+                let failure = Box::pin(self.prepare()).await.err().filter(|_| self.is_own_failure());
                 self.observed.outcome = failure.map(|failure| status::never_started(status::of_failure(TaskState::Rejected, &failure)));
             }
             Action::Start | Action::Restart if !self.occupy() => {}
             Action::Start => {
-                let failure = self.start().await.err();
+                let failure = self.start().await.err().filter(|_| self.is_own_failure());
                 self.observed.outcome = failure.map(|failure| status::never_started(status::of_failure(TaskState::Failed, &failure)));
             }
             Action::Restart => {
@@ -358,7 +391,7 @@ impl Worker {
         };
         let (image, seeds) = tokio::select! {
             fetched = fetch => fetched?,
-            _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
+            _ = assignment.wait_for(|assignment| !self.may_proceed(assignment)) => return Ok(()),
         };
         (request.image, self.observed.image_warning) = (image.reference, image.warning);
         if !self.await_replicas().await? {
@@ -382,7 +415,7 @@ impl Worker {
         let mut assignment = self.assignment.clone();
         let contents = tokio::select! {
             contents = Box::pin(self.executor.fetch_secrets(self.id, &assigned)) => contents?,
-            _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(false),
+            _ = assignment.wait_for(|assignment| !self.may_proceed(assignment)) => return Ok(false),
         };
         self.executor.write_secrets(self.id, references, contents).await.map(|()| true)
     }
@@ -392,11 +425,11 @@ impl Worker {
     async fn await_replicas(&self) -> Result<bool, Failure> {
         let Some(assigned) = self.assigned() else { return Ok(false) };
         let mut assignment = self.assignment.clone();
-        let holds = |id: u64, name: &str| self.executor.operations.volumes.is_in_replica(id, name);
+        let image = |id: u64| self.executor.operations.system.engine.replica(id).unwrap_or_default();
         tokio::select! {
             biased;
-            served = self.executor.ledger.replica_orders().until_served(&assigned.task, holds) => served.map(|()| true),
-            _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => Ok(false),
+            served = self.executor.ledger.replica_orders().until_served(&assigned.task, image) => served.map(|()| true),
+            _ = assignment.wait_for(|assignment| !self.may_proceed(assignment)) => Ok(false),
         }
     }
 
@@ -410,7 +443,7 @@ impl Worker {
         }
         self.executor.record_start(self.id).await?;
         self.observed.started = Started::ThisBoot;
-        if !is_wanted(&self.assignment.borrow()) {
+        if !self.may_proceed(&self.assignment.borrow()) {
             return Ok(());
         }
         self.start_container().await

@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use super::*;
 use crate::{
     limits::{LISTENER_POLL, LOCAL_RESTART_AFTER, MISSING_PORT_POLL, TASK_LISTEN},
-    tasks::{Answer, Reply, Sockets, VolumeCheck},
+    tasks::{Answer, HostState, Reply, Sockets, VolumeCheck},
 };
 
 const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
@@ -77,6 +77,36 @@ fn serving(run: Option<TaskRun>) -> Case {
 
 fn stopping(run: Option<TaskRun>) -> Case {
     Case::new(TaskState::Running, TaskState::Shutdown, run)
+}
+
+fn cut_short(error: &str) -> Option<TaskRun> {
+    let exit = Exit { code: 0, error: error.to_owned(), oom_killed: false, finished_ms: 9 };
+    Some(TaskRun::Exited { exit, duration_ms: Some(5), stopped: true })
+}
+
+#[test]
+fn a_host_that_shuts_down_starts_nothing_and_reports_the_ends_once_it_gets_no_more_tasks() {
+    let at = |host, case: &Case| case.clone().with(|case| case.observed.host = host);
+    for (case, never_started) in [(serving(cut_short(HOST_DOWN)), false), (assigned(None), true), (assigned(Some(TaskRun::Created)), true)]
+    {
+        assert!(matches!(at(HostState::Stopping, &case).next(), (None, Action::WaitFor(_))));
+        let Step { status, action } = at(HostState::Announced, &case).step();
+        let status = status.unwrap();
+        assert_eq!((status.state(), status.never_started, action), (TaskState::Shutdown, never_started, Action::Wait));
+    }
+    let crashed = serving(Some(exited(1, false))).with(|case| case.observed.since_exit = LOCAL_RESTART_AFTER);
+    assert!(matches!(at(HostState::Announced, &crashed).next(), (Some(TaskState::Failed), Action::WaitFor(_))));
+}
+
+#[test]
+fn a_task_that_was_stopped_for_its_volume_has_not_completed_and_runs_again_when_that_is_writable() {
+    let stopped = serving(cut_short(rcon_types::cluster::VOLUME_SUSPENDED));
+    assert_eq!(stopped.next(), (Some(TaskState::Shutdown), Action::WaitFor(LOCAL_RESTART_AFTER)));
+    let unlogged = stopped.with(|case| case.observed.since_exit = LOCAL_RESTART_AFTER);
+    assert_eq!(unlogged.next().1, Action::Restart);
+    for case in [unlogged, assigned(None), assigned(Some(TaskRun::Created))] {
+        assert!(matches!(case.with(|case| case.observed.awaits_volume = true).next().1, Action::WaitFor(_)));
+    }
 }
 
 #[test]
