@@ -9,13 +9,13 @@ use rcon_tests::{Cluster, IMAGE, Standby, eventually, eventually_within, machine
 /// Logs its starts and stops, and exits with 0 on its stop signal.
 const SERVER: &str = "trap \"echo stop >>/data/log; exit 0\" TERM; echo start >>/data/log; while :; do sleep 1000 & wait; done";
 
-/// Runs `db`, which is never restarted, on h2. Its standby is on h3, and h1 is the manager.
-fn database(labels: &str) -> Option<Cluster> {
+/// Runs `db` on h2, with this restart condition. Its standby is on h3, and h1 is the manager.
+fn database(restart: &str, labels: &str) -> Option<Cluster> {
     let cluster = (Standby::is_supported() && machine_can()).then(|| Cluster::one_manager(3))?;
     ["h1", "h2", "h3"].into_iter().for_each(|host| cluster.import_image(host));
     let mount = format!("src=data,dst=/data,volume-label=rcon.standby=1,volume-label=rcon.standby.size=256M,{labels}");
     shell(&cluster, "h1", "for node in h1 h3; do rconctl node update --availability pause $node; done");
-    let flags = "--detach --no-resolve-image --restart-condition none";
+    let flags = format!("--detach --no-resolve-image --restart-delay 100ms --restart-condition {restart}");
     shell(&cluster, "h1", &format!("rconctl service create --name db {flags} --mount {mount} {IMAGE} sh -c '{SERVER}'"));
     wait_for_log(&cluster, "h2", "start");
     shell(&cluster, "h1", "rconctl node update --availability active h3");
@@ -51,7 +51,7 @@ fn wait_for_log(cluster: &Cluster, node: &str, expected: &str) {
 
 #[test]
 fn a_host_that_shuts_down_reports_the_end_of_its_tasks_and_hands_over_its_last_write() {
-    let Some(cluster) = database("volume-label=rcon.standby.interval=1h") else { return };
+    let Some(cluster) = database("none", "volume-label=rcon.standby.interval=1h") else { return };
     shut_down(&cluster, "h2");
     cluster.lab.off("h2").unwrap();
     wait_for_log(&cluster, "h3", "start stop start");
@@ -61,15 +61,14 @@ fn a_host_that_shuts_down_reports_the_end_of_its_tasks_and_hands_over_its_last_w
 
 #[test]
 fn without_a_manager_the_last_snapshot_is_sent_and_the_volume_is_writable_again_if_nothing_is_promoted() {
-    let Some(cluster) = database("volume-label=rcon.standby.interval=1h,volume-label=rcon.standby.failover=manual") else { return };
+    let Some(cluster) = database("any", "volume-label=rcon.standby.interval=1h,volume-label=rcon.standby.failover=manual") else { return };
     let h1 = cluster.rconctl("h1");
-    let before = h1.wait_for_standby("data", 0);
-    h1.line("service update --detach --restart-condition any --restart-delay 100ms db").unwrap();
     cluster.lab.partition(&["h1"], Direction::Both).unwrap();
     shut_down(&cluster, "h2");
     cluster.lab.off("h2").unwrap();
     cluster.lab.heal().unwrap();
-    h1.wait_for_standby("data", before.recovery_point_ms);
+    let received = cluster.lab.directory().join("h3/data/replicas/*/snapshots/*/data/log");
+    assert_eq!(shell(&cluster, "h3", &format!("cat {}", received.display())), "start\nstop");
     cluster.lab.on("h2").unwrap();
     eventually("db writes on h2 again", || {
         ensure!(h1.tasks("db")?.iter().any(|task| task.is_running() && task.node == "h2"));
@@ -80,9 +79,9 @@ fn without_a_manager_the_last_snapshot_is_sent_and_the_volume_is_writable_again_
 }
 
 #[test]
-#[ignore = "a primary keeps its volumes for the first 30 s of a partition"]
+#[ignore = "takes a minute; `./dev test --all` runs it"]
 fn a_primary_that_reaches_only_its_standby_hands_over_its_last_write() {
-    let Some(cluster) = database("volume-label=rcon.standby.interval=1h") else { return };
+    let Some(cluster) = database("none", "volume-label=rcon.standby.interval=1h") else { return };
     let rules =
         "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; add rule inet cut in ip saddr 10.99.0.11 drop";
     shell(&cluster, "h2", &format!("nft '{rules}'"));
@@ -97,7 +96,7 @@ fn a_primary_that_reaches_only_its_standby_hands_over_its_last_write() {
 
 #[test]
 fn after_an_io_error_the_image_is_remounted_and_its_task_runs_again_without_advice_to_remove_it() {
-    let Some(cluster) = database("volume-label=rcon.standby.interval=1s") else { return };
+    let Some(cluster) = database("none", "volume-label=rcon.standby.interval=1s") else { return };
     let h1 = cluster.rconctl("h1");
     h1.wait_until_replicated("data");
     let images = cluster.lab.directory().join("h2/data/replicas/*.img").display().to_string();
