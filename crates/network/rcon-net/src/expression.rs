@@ -8,6 +8,7 @@ use crate::{attribute::Attributes, nf_tables::value};
 const VERDICT_REGISTER: u32 = 0;
 /// `NFT_REG32_00`.
 const FIRST_REGISTER: u32 = 8;
+const META_OUTPUT_INTERFACE: u32 = 5;
 const META_FAMILY: u32 = 15;
 const META_L4_PROTOCOL: u32 = 16;
 const NETWORK_HEADER: u32 = 1;
@@ -20,6 +21,10 @@ const REJECT_TCP_RESET: u32 = 1;
 /// `NFT_REJECT_ICMPX_UNREACH`, and its code `NFT_REJECT_ICMPX_PORT_UNREACH`.
 const REJECT_PORT_UNREACHABLE: (u32, u8) = (2, 1);
 const GOTO: i32 = -4;
+/// `NF_ACCEPT`.
+const ACCEPT: u32 = 1;
+/// `LOOPBACK_IFINDEX`, in every namespace.
+const LOOPBACK_INDEX: u32 = 1;
 
 /// An address family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,6 +136,23 @@ impl Rule {
     /// `goto CHAIN`.
     pub(crate) fn goto(self, chain: &str) -> Self {
         self.consumes("immediate", Attributes::default().be32(1, VERDICT_REGISTER).nest(2, goto(chain)))
+    }
+
+    /// `oif "lo"`.
+    pub(crate) fn leaves_by_loopback(self) -> Self {
+        self.meta(META_OUTPUT_INTERFACE).equals(&LOOPBACK_INDEX.to_ne_bytes())
+    }
+
+    /// `numgen random mod 1 offset KEY @SET`, since nft has no syntax for looking a constant up. The offset is type 4.
+    pub(crate) fn set_has(self, set: &str, key: u32) -> Self {
+        let constant = self.destination_register().be32(2, 1).be32(3, NUMGEN_RANDOM).be32(4, key);
+        self.loads(1, "numgen", constant).consumes("lookup", lookup(set))
+    }
+
+    /// `accept`.
+    pub(crate) fn accept(self) -> Self {
+        let verdict = Attributes::default().nest(2, Attributes::default().be32(1, ACCEPT));
+        self.consumes("immediate", Attributes::default().be32(1, VERDICT_REGISTER).nest(2, verdict))
     }
 
     /// The value of `NFTA_RULE_EXPRESSIONS`.

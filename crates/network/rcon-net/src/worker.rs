@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     NetError, Options, Report, Surroundings, Underlay, WireguardPeer,
+    fence::FenceChange,
     flows::Settling,
     message,
     monitor::Monitor,
@@ -72,6 +73,8 @@ pub(crate) enum Command {
     Traffic { reply: Answer<BTreeMap<NetworkId, NetworkTraffic>> },
     /// The container's namespace is about to go; shared: stays, with other containers in it.
     Forget { container: ContainerId, shared: bool, reply: Answer<()> },
+    /// Install, renew or remove the fence of a replicated volume.
+    Fence { change: FenceChange, reply: Answer<()> },
     /// Which interface has this address.
     Underlay { address: IpAddr, reply: Answer<Option<Underlay>> },
     /// What the host has of its own.
@@ -263,6 +266,9 @@ impl Worker {
             }
             Command::Forget { container, shared, reply } => {
                 let _ = reply.send(self.network.end(container, shared));
+            }
+            Command::Fence { change, reply } => {
+                let _ = reply.send(change.apply(&mut self.network.hands));
             }
             Command::Underlay { address, reply } => {
                 let _ = reply.send(underlay(&mut self.network.hands.host.route, address));

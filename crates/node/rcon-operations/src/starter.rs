@@ -8,6 +8,7 @@ use std::sync::Arc;
 use rcon_engine::{ContainerRecord, Engine, Exit, StopRequest};
 use rcon_networking::{
     attachments::{NetworkMode, Notes},
+    fences::Fences,
     limits,
     links::{self, Linked},
     local::BRIDGE,
@@ -31,13 +32,14 @@ pub enum Cause {
 pub struct Starter {
     engine: Engine,
     networking: Arc<Networking>,
+    fences: Arc<Fences>,
 }
 
 impl Starter {
     /// Over an engine and the agent's networking.
     #[must_use]
-    pub fn new(engine: Engine, networking: Arc<Networking>) -> Self {
-        Self { engine, networking }
+    pub fn new(engine: Engine, networking: Arc<Networking>, fences: Arc<Fences>) -> Self {
+        Self { engine, networking, fences }
     }
 
     /// Makes the container's namespace and endpoints, then starts it; takes both down again where that fails. Returns what the user should
@@ -54,6 +56,13 @@ impl Starter {
                 return Ok(Vec::new());
             }
             let SetUp { namespace, files, warnings } = self.set_up(&record).await?;
+            let _starting = match Box::pin(self.fences.before_start(&record)).await {
+                Ok(starting) => starting,
+                Err(failure) => {
+                    self.networking.tear_down(id).await;
+                    return Err(failure);
+                }
+            };
             let started = match cause {
                 Cause::User => self.engine.start(id, namespace, files).await,
                 Cause::Policy => self.engine.start_again(id, namespace, files).await,

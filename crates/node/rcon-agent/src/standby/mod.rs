@@ -2,6 +2,8 @@
 //!
 //! The managers decide which node is the primary. The rules by which a node refuses an order are in `rcon_proto::replication`.
 
+mod lease_holder;
+mod leases;
 mod receiver;
 mod reports;
 mod sender;
@@ -15,8 +17,10 @@ use rcon_engine::Engine;
 use rcon_membership::volume_inventory::VolumeInventory;
 use rcon_operations::Volumes;
 use rcon_peers::client::Peers;
-use rcon_session::ledger::Ledger;
+use rcon_session::{ledger::Ledger, replica_orders::Progress};
+use rcon_spawn::BoxFuture;
 
+pub(crate) use self::leases::Leases;
 pub(crate) use self::receiver::Receiver;
 use self::worker::Worker;
 
@@ -27,14 +31,24 @@ pub(crate) async fn run(engine: Engine, ledger: Arc<Ledger>, peers: Peers, volum
 }
 
 /// Carries out each image's orders one after the other, so that no step of an old order follows one of its successor.
+/// Its lease is kept beside them, and outlasts them.
 async fn dispatch(worker: &Worker) {
+    tokio::join!(
+        for_each_image(worker, |worker, id, progress| Box::pin(worker.follow(id, progress))),
+        for_each_image(worker, |worker, id, _| Box::pin(lease_holder::run(worker, id))),
+        Box::pin(worker.leases.follow_members()),
+    );
+}
+
+/// Keeps one call of `follow` running for each image that has an order, for ever.
+async fn for_each_image(worker: &Worker, follow: fn(&Worker, u64, Progress) -> BoxFuture<'_, ()>) {
     let (mut entries, mut busy, mut running) = (worker.ledger.replica_orders().watch(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         for (id, progress) in entries.borrow_and_update().iter() {
             if busy.insert(*id) {
                 let (id, progress) = (*id, progress.clone());
                 running.push(rcon_spawn::boxed(async move {
-                    worker.follow(id, progress).await;
+                    follow(worker, id, progress).await;
                     id
                 }));
             }
