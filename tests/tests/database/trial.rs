@@ -189,8 +189,13 @@ impl<'a> Trial<'a> {
         let reason = self.cluster.rconctl(manager).wait_for_task_error("db", &undrain).error;
         let remedies = commands_in(&reason);
         assert_eq!(remedies.len(), 2, "{reason}");
-        self.follow(manager, remedies.choose(random).unwrap());
-        if self.database.wait_for_task_after(&self.task.id).node != self.task.node {
+        assert_eq!(self.database.task_after("").unwrap().id, self.task.id, "the drain has stopped a task that cannot run elsewhere");
+        let remedy = *remedies.choose(random).unwrap();
+        self.follow(manager, remedy);
+        if remedy == undrain {
+            assert_eq!(self.database.wait_for_task_after("").id, self.task.id);
+        } else {
+            assert_ne!(self.database.wait_for_task_after(&self.task.id).node, self.task.node);
             self.remove_original();
         }
         self.command(manager, &undrain);

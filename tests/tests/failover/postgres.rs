@@ -136,7 +136,9 @@ impl<'a> Trial<'a> {
         let server = self.inflict_and_repair(fault, hosts);
         cluster.wait_until_whole(MANAGERS.len());
         for host in MANAGERS {
-            eventually(&format!("the client on {host} runs"), || cluster.rconctl(host).line("start client"));
+            if cluster.rconctl(host).line("inspect --format {{.State.Running}} client").unwrap() != "true" {
+                eventually(&format!("the client on {host} starts"), || cluster.rconctl(host).line("start client"));
+            }
         }
         assert_eq!(self.wait_until_served(&MANAGERS, None), server, "the repair has replaced the task");
         let task = self.database.wait_for_task_after("");

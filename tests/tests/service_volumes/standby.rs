@@ -169,9 +169,10 @@ fn a_drain_fails_while_a_replicated_volume_cannot_leave_the_node() {
     let h1 = cluster.rconctl("h1");
     h1.line("node update --availability pause h1").unwrap();
     create_with_labels(h1);
-    // The second command finds no task on the node.
+    // The second command finds the node drained already.
     for _ in 0..2 {
         assert_refused(h1, "node update --availability drain --wait h2", "node `h2` still has a replicated volume");
+        wait_for_db(h1, "h2", 1);
     }
 }
 
