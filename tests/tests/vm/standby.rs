@@ -48,6 +48,9 @@ fn under_systemd_a_replicated_volume_in_a_user_namespace_outlasts_a_restart_and_
     cluster.lab.off("h2").unwrap();
     cluster.lab.on("h2").unwrap();
     wait_for_log("0 start stop start");
-    shell("h1", "rconctl volume move data h1");
+    eventually_within(PATIENCE, "the shutdown has handed the volume over, and it moves back", || {
+        ensure!(cluster.rconctl("h1").wait_for_standby("data", 0).node == "h2");
+        cluster.rconctl("h1").line("volume move data h2")
+    });
     wait_for_log("0 start stop start stop start");
 }

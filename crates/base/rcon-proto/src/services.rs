@@ -68,6 +68,14 @@ impl v1::ServiceMode {
     }
 }
 
+impl v1::Node {
+    /// Whether it has announced the shutdown of its host, and has not returned since.
+    #[must_use]
+    pub fn is_shutting_down(&self) -> bool {
+        self.description.as_ref().is_some_and(|described| described.is_shutting_down)
+    }
+}
+
 impl v1::Task {
     /// The stored state.
     #[must_use]

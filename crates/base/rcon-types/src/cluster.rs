@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The error of a container or task that a shutdown or a reboot of its node has ended. Other nodes compare this text.
 pub const HOST_DOWN: &str = "the host went down";
+/// The error of a task that its node has stopped to remount a replicated volume, or to hand it over.
+pub const VOLUME_SUSPENDED: &str = "stopped by its node: a volume had an I/O error, or was handed over to its standby";
 
 /// What a node may do in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -28,6 +28,25 @@ fn the_condition_decides_which_exits_restart() {
 }
 
 #[test]
+fn a_task_that_its_host_stops_for_a_shutdown_is_replaced_elsewhere_without_a_restart_attempt() {
+    for spec in [web(1), job(1)] {
+        let mut cluster = Cluster::new(1);
+        cluster.create(spec.restart(|policy| policy.set_condition(RestartCondition::None)));
+        cluster.run(0);
+        cluster.log.describe_node(1, |node| node.is_shutting_down = true);
+        let task = cluster.tasks()[0].clone();
+        let status = Some(v1::TaskStatus { state: TaskState::Shutdown.into(), ..Default::default() });
+        cluster.log.apply(vec![Op::ReportTask(v1::TaskReport { task_id: task.id, node_id: task.node_id.clone(), status })]);
+        cluster.run(5);
+        assert_eq!(cluster.tasks()[1].state(), TaskState::Pending);
+        cluster.add_node(2);
+        cluster.run(5);
+        let new = cluster.tasks()[1];
+        assert!(new.assigned_ms != 0 && new.node_id != task.node_id && new.origin.as_ref().unwrap().restarts == 0, "{new:?}");
+    }
+}
+
+#[test]
 fn a_restart_is_a_new_task_held_at_ready_for_the_delay() {
     let mut cluster = Cluster::running(1, web(1).restart(|policy| policy.delay_ms = Some(8_000)));
     cluster.exit(1, 1);

@@ -3,6 +3,7 @@
 mod announcing;
 mod bridges;
 mod connection_limit;
+mod fence;
 mod firewalled;
 mod floating;
 mod guard;

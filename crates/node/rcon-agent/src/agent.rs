@@ -34,6 +34,7 @@ use rcon_net::{Capabilities, HostNet};
 use rcon_networking::{
     attachments::Attachments,
     cni::Plugs,
+    fences::Fences,
     helpers::Supervisor,
     ingress::Ingress,
     lingering::Lingering,
@@ -141,6 +142,7 @@ pub struct AgentOptions {
 
 /// A running agent.
 pub struct Agent {
+    leases: Arc<standby::Leases>,
     ingress: Arc<Ingress>,
     membership: Arc<Membership>,
     ledger: Arc<Ledger>,
@@ -184,12 +186,16 @@ impl Agent {
                 withdrawals: Withdrawals::default(),
             });
             let peers = Peers::new(Members::new(membership.clone()));
-            let starter = Starter::new(options.engine.clone(), networking.clone());
+            let fences = Fences::open(options.data_dir.join("agent/fences"), options.engine.clone(), options.net.clone(), ledger.clone());
+            let fences = Arc::new(fences.map_err(|e| internal("could not read which volumes are fenced", &e))?);
+            let leases = Arc::new(standby::Leases::new(options.engine.clone(), ledger.clone(), peers.clone(), fences.clone()));
+            let starter = Starter::new(options.engine.clone(), networking.clone(), fences);
             let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
             let log_forwarder = LogForwarder::start(options.engine.clone());
             let copies = ImageCopies::new(peers.clone(), Members::new(membership.clone()), options.transfers.clone(), ledger.clone());
             let denials = Arc::new(Collector::new(options.net.clone(), networking.clone()));
             let wiring = Wiring {
+                leases,
                 options,
                 denials,
                 copies,
@@ -222,6 +228,7 @@ impl Agent {
             let routes = wiring.local_routes(&operations);
             Ok(Self {
                 ingress: wiring.networking.ingress.clone(),
+                leases: wiring.leases,
                 membership: wiring.membership,
                 ledger: wiring.ledger,
                 operations,
@@ -258,7 +265,11 @@ impl Agent {
     pub async fn withdraw_tasks(&self) -> Withdrawal {
         let _ = timeout(SHUTDOWN_ANNOUNCEMENT, self.announce_shutdown()).await;
         let withdrawal = self.membership.withdrawals().request(Scope::Node);
-        tokio::join!(self.membership.floating().hand_over(), self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
+        tokio::join!(
+            self.membership.floating().hand_over(),
+            self.ingress.announce_host_shutdown(),
+            withdrawal.wait(rcon_operations::limits::STOP_DRAIN)
+        );
         withdrawal
     }
 
@@ -290,6 +301,11 @@ impl Agent {
         tokio::join!(report, Box::pin(last.send_all()));
     }
 
+    /// Before a stop of the daemon alone: has the volumes with `failover: auto` disarmed, so that their containers keep their network.
+    pub async fn disarm_for_stop(&self) {
+        self.leases.disarm_for_stop().await;
+    }
+
     /// Stops the agent; containers, networks, tunnel and names go on.
     pub async fn shut_down(self) {
         self.membership.shut_down().await;
@@ -306,6 +322,7 @@ impl Agent {
 
 /// The parts that the layers are made from.
 struct Wiring {
+    leases: Arc<standby::Leases>,
     options: AgentOptions,
     facts: Facts,
     ledger: Arc<Ledger>,
@@ -360,9 +377,9 @@ impl Wiring {
 
     fn spawn_standby(&self, operations: &Operations, stop: &CancellationToken) -> JoinHandle<()> {
         let (engine, ledger) = (self.options.engine.clone(), self.ledger.clone());
-        let receiver = standby::Receiver { engine: engine.clone(), ledger: ledger.clone() };
-        self.options.volumes.standby().fill(receiver, self.peers.members().clone());
-        until(stop, standby::run(engine, ledger, self.peers.clone(), operations.volumes.clone(), self.inventory.clone()))
+        let receiver = standby::Receiver { engine, ledger };
+        self.options.volumes.standby().fill(receiver, self.peers.members().clone(), self.leases.clone());
+        until(stop, standby::run(self.leases.clone(), operations.volumes.clone(), self.inventory.clone()))
     }
 
     fn operations(&self) -> Operations {

@@ -70,3 +70,23 @@ pub(crate) const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
 pub const VOLUME_CHECK_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// The pause is at least this multiple of the time that the last check took.
 pub const VOLUME_CHECK_COST_FACTOR: u32 = 100;
+/// How long a host that shuts down waits for the managers to store that.
+pub(crate) const SHUTDOWN_ANNOUNCEMENT: Duration = Duration::from_secs(2);
+/// How long it waits for them to store the ends of its tasks.
+pub(crate) const SHUTDOWN_REPORTS: Duration = Duration::from_secs(5);
+/// How long it may take to send a last snapshot.
+pub(crate) const LAST_SNAPSHOT: Duration = Duration::from_secs(600);
+/// For how long after its first failure that is tried again.
+pub(crate) const LAST_SNAPSHOT_PATIENCE: Duration = Duration::from_secs(3);
+/// After this time without orders a node reaches no manager. One that is reached answers every two seconds.
+pub(crate) const ISOLATION: Duration = Duration::from_secs(10);
+/// The pause after a hand-over that has stopped containers in vain.
+pub(crate) const HAND_OVER_RETRY: Duration = Duration::from_secs(600);
+/// How long a volume is measured before it is set aside.
+pub(crate) const SET_ASIDE_MEASUREMENT: Duration = Duration::from_secs(60);
+/// How long a request for a lease may take.
+pub(crate) const LEASE_CALL: Duration = Duration::from_secs(3);
+/// How often the lease, the fence and the primary's silence of an image are judged.
+pub(crate) const LEASE_POLL: Duration = Duration::from_millis(500);
+/// How long a volume stays disarmed after its fence could not be changed.
+pub(crate) const FENCE_RETRY: Duration = Duration::from_secs(30);

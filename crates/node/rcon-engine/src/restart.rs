@@ -43,6 +43,9 @@ pub struct Restarts {
     pub(crate) again: bool,
     /// Somebody has stopped it.
     pub(crate) stopped: bool,
+    /// That was [`Engine::interrupt`](crate::Engine::interrupt).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
     /// Runs in a row that were over before they had proven themselves.
     pub(crate) short_runs: u32,
 }
@@ -68,7 +71,7 @@ impl Restarts {
             // A daemon before us was to start it for somebody.
             return self.started_by_user();
         }
-        Self { count: self.count.saturating_add(1), pending: false, stopped: false, ..self }
+        Self { count: self.count.saturating_add(1), pending: false, stopped: false, interrupted: false, ..self }
     }
 
     /// Somebody stops it, or gives up on its next run.

@@ -55,6 +55,7 @@ pub struct Membership {
 
 /// A running membership.
 struct Active {
+    description: watch::Sender<rcon_proto::v1::NodeDescription>,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -88,6 +89,13 @@ impl Membership {
     #[must_use]
     pub fn floating(&self) -> &Floating {
         &self.floating
+    }
+
+    /// Tells the managers that this host is shutting down.
+    pub async fn announce_host_shutdown(&self) {
+        if let Some(active) = self.active.lock().await.as_ref() {
+            active.description.send_modify(|own| own.is_shutting_down = true);
+        }
     }
 
     /// The running membership.
@@ -369,6 +377,7 @@ impl Membership {
             statuses: parts.statuses.clone(),
             translated: Default::default(),
         };
+        let description = place.description.clone();
         let described_anew = Arc::new(tokio::sync::Notify::new());
         let follower = role::Follower {
             view: view.clone(),
@@ -411,7 +420,7 @@ impl Membership {
             until(&stop, Box::pin(ingress)),
             until(&stop, Box::pin(floating)),
         ];
-        Ok(Active { stop, tasks })
+        Ok(Active { description, stop, tasks })
     }
 
     /// Ends what runs; the place in the cluster stays. For the end of the process.

@@ -158,6 +158,7 @@ impl Presence {
             now.says.underlay_mtu = within(Mtu(now.says.underlay_mtu), narrow).0;
             now.says.disk_pressure_percent = pressure;
             place.description.send_if_modified(|known| {
+                now.says.is_shutting_down = known.is_shutting_down;
                 // These are kept up by `RelayUse`.
                 (now.says.behind_nat, now.says.needs_relay) = (known.behind_nat, known.needs_relay);
                 now.says.only_port = known.only_port;

@@ -9,6 +9,7 @@ pub(crate) mod changes;
 pub mod cni;
 mod desired;
 mod dns_settings;
+pub mod fences;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod helpers;

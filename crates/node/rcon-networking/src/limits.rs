@@ -49,3 +49,5 @@ pub(crate) const RELAY_PORT_YIELDED: Duration = Duration::from_secs(600);
 pub(crate) const RESET_PAUSE: Duration = Duration::from_millis(500);
 /// The pause is at least this many times as long as the last comparison took.
 pub(crate) const RESET_PAUSE_FACTOR: u32 = 20;
+/// How long the daemon's stop, or the start of a container that cannot be fenced, waits for the managers to disarm a volume.
+pub const DISARM: Duration = Duration::from_secs(10);

@@ -44,7 +44,7 @@ pub use images::{ImageCollection, Images};
 pub use membership::MembershipStatus;
 pub use networks::Networks;
 pub use rcon_engine::{FileOwner, WaitCondition};
-pub use shutdown::stop_containers;
+pub use shutdown::{interrupt_containers, stop_containers};
 pub use system::{SetLogFilter, System};
 pub use volumes::Volumes;
 

@@ -22,8 +22,9 @@ pub async fn call_missing(peers: Peers, members: Members, ledger: Arc<Ledger>) {
         let (Some(own), set) = (members.own(), ledger.current()) else { continue };
         let Some(here) = set.managers.iter().find(|manager| manager.node_id[..] == own.node_id().to_bytes()[..]) else { continue };
         let missing = members.all().await.iter().filter(|member| !member.is_ready && member.id != own.node_id()).cloned().collect();
-        let recall =
-            |channel: Channel| async move { RecallClient::new(channel).recall(v1::RecallRequest { address: here.address.clone(), ..Default::default() }).await };
+        let recall = |channel: Channel| async move {
+            RecallClient::new(channel).recall(v1::RecallRequest { address: here.address.clone(), ..Default::default() }).await
+        };
         for (member, result) in peers.call_all(missing, ANSWER, recall).await {
             if let Err(failure) = result {
                 debug!(node = member.hostname, failure = failure.message, "could not contact a node that is down");

@@ -1,8 +1,8 @@
 //! What is wrong now, each with its remedy. Text between backticks is a command.
 
 mod containers;
-mod lost_hosts;
 mod floating;
+mod lost_hosts;
 mod networks;
 mod nodes;
 mod pending;

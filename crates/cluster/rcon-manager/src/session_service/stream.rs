@@ -190,7 +190,9 @@ impl Session<'_> {
                 // On a heartbeat and not on a timer, so that a session which the node has left does not undo the writes of its successor.
                 self.describe();
             }
-            Some(Up::Description(description)) => {
+            Some(Up::Description(mut description)) => {
+                // A leader of the previous format would keep assigning tasks to it.
+                description.is_shutting_down &= self.shared.replica.state().has_failover();
                 self.wanted = Some(description);
                 self.describe();
             }

@@ -29,7 +29,9 @@ impl Attempt {
         let monitored_until_ms = running_ms.map_or(u64::MAX, |time_ms| time_ms.saturating_add(context.rollout.monitor_ms));
         let ended_early = end
             .is_some_and(|end| end.by_itself && end.time_ms <= monitored_until_ms && !has_finished_its_work(context, task))
-            || (task::is_withdrawn_by_node(task) && context.clock.now_ms < monitored_until_ms);
+            || (task::is_withdrawn_by_node(task)
+                && !context.node_of(task).is_some_and(v1::Node::is_shutting_down)
+                && context.clock.now_ms < monitored_until_ms);
         Self { settled_ms: missed_ms.or(settled_ms), failed: missed_ms.is_some() || ended_early }
     }
 

@@ -9,7 +9,7 @@ use rcon_state::State;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct End {
     pub time_ms: u64,
-    /// False if the leader stopped it or gave it up.
+    /// False if the leader stopped it or gave it up, or its node stopped it for a reason of its own.
     pub by_itself: bool,
 }
 
@@ -21,7 +21,7 @@ pub(super) fn end(task: &v1::Task) -> Option<End> {
     if task.is_meant_to_stop() && (!state.is_finished() || state == TaskState::Shutdown || task.desired_ms < time_ms) {
         Some(End { time_ms: task.desired_ms, by_itself: false })
     } else {
-        state.is_finished().then_some(End { time_ms, by_itself: state != TaskState::Orphaned })
+        state.is_finished().then_some(End { time_ms, by_itself: !matches!(state, TaskState::Orphaned | TaskState::Shutdown) })
     }
 }
 

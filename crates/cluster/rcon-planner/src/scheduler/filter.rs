@@ -85,9 +85,11 @@ impl Filter {
     }
 }
 
-/// Whether a node is ready and active.
+/// Whether a node is ready and active, and is not shutting down.
 pub(crate) fn takes_tasks(node: &v1::Node) -> bool {
-    node.state() == NodeState::Ready && matches!(node.availability(), Availability::Active | Availability::Unspecified)
+    node.state() == NodeState::Ready
+        && matches!(node.availability(), Availability::Active | Availability::Unspecified)
+        && !node.is_shutting_down()
 }
 
 /// The filters that do not depend on the node's tasks.

@@ -71,7 +71,11 @@ impl Transition {
     fn accepts(&self, id: NodeId, template: &v1::Template) -> bool {
         let Some((node, description)) = self.state.node(id).and_then(|node| Some((node, node.description.as_ref()?))) else { return false };
         let is_active = matches!(node.availability(), v1::Availability::Active | v1::Availability::Unspecified);
-        if node.state() != v1::NodeState::Ready || !is_active || !Rule::needed_by(template).is_known_to(node) {
+        if node.state() != v1::NodeState::Ready
+            || !is_active
+            || description.is_shutting_down
+            || !Rule::needed_by(template).is_known_to(node)
+        {
             return false;
         }
         let Some(wanted) = reservations(template) else { return true };

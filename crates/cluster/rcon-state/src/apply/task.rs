@@ -193,7 +193,9 @@ impl Transition {
             let ids = EndpointIds { endpoint: endpoint_id(id, network), network, node };
             match self.state.endpoint(ids.endpoint).filter(|endpoint| endpoint.task_id == task.id) {
                 Some(_) if !task.is_active() => self.drop_endpoint(ids),
-                Some(endpoint) if (endpoint.serving, endpoint.awaits_port, endpoint.is_meant_to_stop) != (serving, awaits_port, is_meant_to_stop) => {
+                Some(endpoint)
+                    if (endpoint.serving, endpoint.awaits_port, endpoint.is_meant_to_stop) != (serving, awaits_port, is_meant_to_stop) =>
+                {
                     let endpoint = v1::Endpoint { version: self.index, serving, awaits_port, is_meant_to_stop, ..endpoint.clone() };
                     self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));
                     self.endpoint_changed(ids);

@@ -8,7 +8,7 @@ use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use rcon_engine::Engine;
 use rcon_operations::interrupt_containers;
 use rcon_peers::client::Peers;
-use rcon_proto::v1::{self, ReplicaAction};
+use rcon_proto::v1::{self, FenceOrder, ReplicaAction};
 use rcon_session::{limits::REPLICA_POLL, replica_orders::ReplicaOrders};
 use rcon_types::{Backoff, Failure, FailureKind};
 use tokio::{
@@ -146,7 +146,8 @@ impl LastSnapshots<'_> {
             // An order that is not done yet would undo the seal of an earlier step.
             ReplicaAction::Serve if entry.done || is_sealed => {
                 let mut sender = Sender::new(self.engine, self.peers, self.orders, &replication, &entry.superseded);
-                Box::pin(sender.send(seal)).await
+                // Managers that order no fence are not upgraded yet, and would never begin the step that ends the seal.
+                Box::pin(sender.send(seal && entry.order.fence() != FenceOrder::Keep)).await
             }
             _ => Err(entry
                 .failure

@@ -2,32 +2,48 @@
 //!
 //! The managers decide which node is the primary. The rules by which a node refuses an order are in `rcon_proto::replication`.
 
+mod last_snapshot;
 mod lease_holder;
 mod leases;
+mod read_only;
 mod receiver;
 mod reports;
 mod sender;
+mod set_aside;
 mod wire;
 mod worker;
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use rcon_engine::Engine;
 use rcon_membership::volume_inventory::VolumeInventory;
 use rcon_operations::Volumes;
-use rcon_peers::client::Peers;
-use rcon_session::{ledger::Ledger, replica_orders::Progress};
+use rcon_session::replica_orders::Progress;
 use rcon_spawn::BoxFuture;
 
+pub(crate) use self::last_snapshot::LastSnapshots;
 pub(crate) use self::leases::Leases;
 pub(crate) use self::receiver::Receiver;
 use self::worker::Worker;
 
 /// Follows the managers' orders, for ever.
-pub(crate) async fn run(engine: Engine, ledger: Arc<Ledger>, peers: Peers, volumes: Volumes, inventory: VolumeInventory) {
-    let worker = Worker { volumes: volumes.ignoring_finished_tasks(ledger.clone()), engine, ledger, peers, inventory };
-    tokio::join!(Box::pin(reports::run(&worker.engine, &worker.ledger, worker.peers.members())), dispatch(&worker));
+pub(crate) async fn run(leases: Arc<Leases>, volumes: Volumes, inventory: VolumeInventory) {
+    let (engine, ledger, peers) = (leases.engine.clone(), leases.ledger.clone(), leases.peers.clone());
+    let worker = Worker {
+        leases,
+        requests: last_snapshot::Requests::default(),
+        volumes: volumes.ignoring_finished_tasks(ledger.clone()),
+        engine,
+        ledger,
+        peers,
+        inventory,
+    };
+    tokio::join!(
+        Box::pin(reports::run(&worker.engine, &worker.ledger, worker.peers.members())),
+        dispatch(&worker),
+        Box::pin(last_snapshot::run(&worker)),
+        Box::pin(read_only::run(&worker.engine, worker.ledger.replica_orders()))
+    );
 }
 
 /// Carries out each image's orders one after the other, so that no step of an old order follows one of its successor.

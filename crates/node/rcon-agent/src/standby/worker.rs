@@ -16,6 +16,7 @@ use super::{last_snapshot::Requests, sender::Sender, set_aside, wire};
 use crate::limits::{REPLICA_LONG_RETRY, REPLICA_PATIENCE, REPLICA_RETRY};
 
 pub(super) struct Worker {
+    pub(super) leases: Arc<super::Leases>,
     pub(super) engine: Engine,
     pub(super) ledger: Arc<Ledger>,
     pub(super) peers: Peers,
@@ -33,6 +34,9 @@ impl Worker {
         let interval = Duration::from_millis(wire::parse_settings(&replication).interval_ms).max(REPLICA_POLL);
         let mut sender = Sender::new(&self.engine, &self.peers, self.ledger.replica_orders(), &replication, &superseded);
         let (mut backoff, mut failing_since) = (Backoff::new(REPLICA_RETRY.0, REPLICA_RETRY.1), None);
+        if action == ReplicaAction::Promote {
+            superseded.run_until_cancelled(self.leases.until_expired(id, &replication)).await;
+        }
         while !superseded.is_cancelled() {
             let (begun, was_done) = (Instant::now(), progress.done);
             let lock = if !was_done || action == ReplicaAction::Serve { Some(self.ledger.replica_orders().lock(id).await) } else { None };

@@ -15,7 +15,7 @@ use crate::{
     limits::KILL_DEADLINE,
     record::{ContainerRecord, ContainerState},
     request::StopRequest,
-    restart::RestartPolicy,
+    restart::{RestartPolicy, Restarts},
     shim::{ShimConnection, ShimError},
     signal::parse_signal,
 };
@@ -27,6 +27,8 @@ pub(super) const SIGKILL: i32 = Signal::SIGKILL as i32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
     Rest,
+    /// The same, but its work is not done.
+    Interrupted,
     Run,
     /// Nobody has asked for this stop.
     Unchanged,
@@ -49,6 +51,14 @@ impl Engine {
     /// As [`Engine::stop`].
     pub fn stop_to_restart(&self, id: ContainerId, request: StopRequest) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(async move { self.stop_and(Next::Run, id, request).await })
+    }
+
+    /// Stops a container because one of its volumes cannot be written to. Its record says so until its next start.
+    ///
+    /// # Errors
+    /// As [`Engine::stop`].
+    pub fn interrupt(&self, id: ContainerId) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move { self.stop_and(Next::Interrupted, id, StopRequest::default()).await })
     }
 
     /// Refuses every start from now on, because the host is going down.
@@ -146,6 +156,7 @@ impl Inner {
         let doomed = container.change(|record| {
             let restarts = match next {
                 Next::Rest => record.restarts.stopped_by_user(),
+                Next::Interrupted => Restarts { interrupted: true, ..record.restarts.stopped_by_user() },
                 Next::Run => record.restarts.restarted_by_user(),
                 Next::Unchanged => record.restarts,
             };

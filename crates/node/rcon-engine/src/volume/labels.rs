@@ -19,5 +19,8 @@ pub const SUBPATH: &str = "rcon.kept.subpath";
 /// The ids of the containers that had it while it was anonymous, separated by commas.
 pub const CONTAINERS: &str = "rcon.kept.containers";
 
+/// On the copy that a former primary keeps after a failover: the name of the volume that it was.
+pub const FAILOVER_OF: &str = "rcon.failover.of";
+
 /// The [`SLOT`] of a task of a global service.
 pub const GLOBAL_SLOT: &str = "global";

@@ -16,7 +16,11 @@ use tokio::{
 use tracing::{info, warn};
 
 use self::liveness::{Liveness, Losses};
-use crate::{attachments::Table, limits, reconcile::{Pass, Reconciler}};
+use crate::{
+    attachments::Table,
+    limits,
+    reconcile::{Pass, Reconciler},
+};
 
 /// What the loop reads and acts on.
 pub struct Resets {

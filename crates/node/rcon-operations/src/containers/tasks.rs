@@ -10,7 +10,7 @@ use rcon_networking::{
     local::BRIDGE,
 };
 use rcon_proto::v1::{self, mount::Source};
-use rcon_types::{ContainerId, Failure, FailureKind, IdMap, TaskId};
+use rcon_types::{ContainerId, Failure, FailureKind, IdMap, TaskId, cluster::VOLUME_SUSPENDED};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::Containers;
@@ -125,7 +125,10 @@ impl Containers {
         let run = match (record.state, record.pid, record.exit) {
             (ContainerState::Removing, ..) => TaskRun::Removing,
             (_, Some(pid), _) => TaskRun::Running { pid },
-            (_, None, Some(exit)) => {
+            (_, None, Some(mut exit)) => {
+                if record.restarts.interrupted {
+                    VOLUME_SUSPENDED.clone_into(&mut exit.error);
+                }
                 let duration_ms = record.started_ms.map(|started_ms| exit.finished_ms.saturating_sub(started_ms));
                 TaskRun::Exited { exit, duration_ms, stopped: record.restarts.was_stopped() }
             }

@@ -28,11 +28,6 @@ impl Volumes {
         Ok(())
     }
 
-    /// Whether the image with this id has a volume's files.
-    pub fn is_in_replica(&self, id: u64, name: &str) -> bool {
-        self.engine.replica(id).is_some_and(|image| image.volumes.iter().any(|own| own.as_str() == name))
-    }
-
     /// Before a task's first start: has the ids of its copies and the generations of its claims on disk.
     pub async fn record_claims(&self, service: &str, task: &v1::Task) -> Result<(), Failure> {
         for claim in &task.volumes {

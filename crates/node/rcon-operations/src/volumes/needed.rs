@@ -158,6 +158,9 @@ fn reason_to_keep(record: &VolumeRecord, answer: &Answer, last_services: &[Strin
 
 /// Why a service needs a volume, or may.
 fn need(record: &VolumeRecord, answer: &Answer, last_services: &[String]) -> Option<String> {
+    if let Some(source) = record.labels.get(volume_labels::FAILOVER_OF) {
+        return Some(format!("it may have writes that a failover of `{}` has lost", source.escape_debug()));
+    }
     match (owners(&name_of(record), answer, last_services), answer) {
         (Some(owners), _) => Some(format!("it {owners}")),
         (None, Err(failure)) if !record.anonymous => Some(format!("a service may need it ({})", failure.message)),

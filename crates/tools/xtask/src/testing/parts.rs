@@ -12,12 +12,13 @@ const HINT: &str = "hint: correct crates/tools/xtask/src/testing/parts.rs";
 
 /// The parts of the cluster tests, each with a regular expression for the start of its tests' names. The first match takes a test.
 /// `upgrades` builds the previous release, so it comes before the other parts that use that build.
-const CLUSTER_PARTS: [(&str, &str); 16] = [
+const CLUSTER_PARTS: [(&str, &str); 17] = [
     ("live-restore", "live_restore::"),
     ("upgrades", "upgrade::"),
     ("history", "history::"),
     ("standby", "database::postgresql_with_a_standby"),
     ("database", "database::"),
+    ("failover", "failover::"),
     ("combinations", "combinations::"),
     ("topologies", "topologies::"),
     ("soak", "soak::"),

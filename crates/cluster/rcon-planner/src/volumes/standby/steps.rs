@@ -15,7 +15,8 @@ impl Standbys<'_> {
         let advance = |record| self.advance(record).or_else(|| self.forget_former_nodes(record));
         let is_due = |record: &v1::Replication| !tried.contains(&record.id);
         // A record that could not be created would get another id each time.
-        let labelled = || self.follow_labels().filter(|record| is_due(record) && tried.iter().all(|id| self.state.replication(*id).is_some()));
+        let labelled =
+            || self.follow_labels().filter(|record| is_due(record) && tried.iter().all(|id| self.state.replication(*id).is_some()));
         let stepped = || self.state.replications().filter(|record| is_due(record)).find_map(advance);
         self.follow_copies().filter(is_due).map(store).or_else(stepped).or_else(|| labelled().map(store))
     }
