@@ -25,6 +25,7 @@ mod node_scale;
 mod overlay;
 mod path;
 mod peer;
+mod plug;
 mod policy;
 mod probe;
 mod raft;
@@ -119,6 +120,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
     Bench { name: "standby", run: standby::run },
+    Bench { name: "plug", run: plug::run },
     Bench { name: "build", run: build::run },
     Bench { name: "api", run: api::run },
     Bench { name: "https.cpu", run: https::cost },

@@ -118,6 +118,14 @@ impl Site {
         Ok(site)
     }
 
+    /// Powers a host on again. Its socket has a new path then.
+    pub fn power_on(&mut self, host: &str) -> anyhow::Result<()> {
+        self.lab.on(host)?;
+        let socket = self.host(host)?.socket.with_context(|| format!("`{host}` is off"))?;
+        self.hosts.insert(host.to_owned(), socket);
+        Ok(())
+    }
+
     /// `rconctl` for a host, as a command of this machine: nothing else is started.
     pub fn rconctl(&self, host: &str, arguments: &[&str]) -> anyhow::Result<Command> {
         let socket = self.hosts.get(host).with_context(|| format!("there is no host `{host}`"))?;

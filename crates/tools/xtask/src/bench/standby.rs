@@ -67,8 +67,13 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
 
     let (lag, p99) = (format!("age of the recovery point under that load, interval {} s, p99", db.interval_s), quantile(&lags, 0.99));
     Ok(vec![
-        Row::new("standby.tps", "transactions of pgbench with 4 clients on a volume with a standby", "per s", vec![replicated])
-            .beside("plain", &[plain_before, plain_after]),
+        Row::new(
+            "standby.tps",
+            "transactions of pgbench with 4 clients and a standby; target: at least 0.6 of plain",
+            "per s",
+            vec![replicated],
+        )
+        .beside("plain", &[plain_before, plain_after]),
         Row::new("standby.lag", &lag, "s", lags).showing(p99),
         Row::new("standby.promote", "from `volume promote` until PostgreSQL accepts a write, after a power-off", "s", vec![promotion]),
         Row::new("standby.move", "longest time without a write in a move at 100 transactions a second, median", "s", moves),
