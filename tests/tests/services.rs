@@ -136,7 +136,7 @@ fn a_job_runs_to_completion_and_again_only_when_forced() {
 }
 
 #[test]
-fn a_slot_with_a_local_volume_waits_for_its_node() {
+fn a_slot_with_a_local_volume_stays_on_its_node() {
     if !machine_can() {
         return;
     }
@@ -149,7 +149,7 @@ fn a_slot_with_a_local_volume_waits_for_its_node() {
     h1.line("service exec db.1 sh -c 'echo kept > /data/file'").unwrap();
 
     h1.line(&format!("node update --availability drain {home}")).unwrap();
-    assert_eq!(h1.wait_for_task_error("db", "volume").state, "Pending");
+    assert_eq!(h1.wait_for_task_error("db", "it stays on the drained node").state, "Running");
     let other = if home == "h1" { "h2" } else { "h1" };
     assert_eq!(cluster.rconctl(other).line("volume ls -q").unwrap(), "");
 

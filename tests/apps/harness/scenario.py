@@ -87,8 +87,10 @@ class Scenario:
             self.drain_node(self.node_of(service))
 
     def drain_node(self, node: str) -> None:
-        self.lab.show("node", "update", "--availability", "drain", "--wait", node)
-        assert all(task["Node"] != node for task in self.running("stack", STACK)), f"tasks still run on {node}"
+        output = self.lab.show("node", "update", "--availability", "drain", "--wait", node, status=None)
+        left = [task["Name"] for task in self.running("stack", STACK) if task["Node"] == node]
+        assert ("is unfinished" if left else f"no task runs on {node}") in output, output
+        assert all(f"{name}: it stays on the drained node" in output for name in left), f"tasks still run on {node}: {left}"
         self.lab.show("node", "update", "--availability", "active", node)
         self.wait_for_replicas()
         # Both replicas may be on one node now, whose reboot nothing could hide.

@@ -93,8 +93,11 @@ fn only_a_changed_volume_ties_its_slot_and_it_outlives_its_containers_and_moves(
     h1.line("node update --availability active h1").unwrap();
     h1.line("node update --availability drain h2").unwrap();
     expect(h1, ("web", "h1"), "", "ls /db/data", "version");
-    h1.wait_for_task_error("db", "h2");
-    assert_eq!(h1.running_tasks("db").unwrap(), []);
+    eventually("db stays with its volume", || {
+        let tasks = h1.running_tasks("db")?;
+        ensure!(matches!(&tasks[..], [task] if task.node == "h2" && task.error.contains("drained node")), "{tasks:#?}");
+        Ok(())
+    });
 
     h1.line("service rm db").unwrap();
     eventually("the containers of db are gone", || {

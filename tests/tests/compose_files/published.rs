@@ -80,13 +80,11 @@ fn projects_from_a_laptop_keep_their_names_and_data_through_a_drain_a_move_and_a
     set_availability("drain", "h2");
     STATELESS.into_iter().for_each(|service| wait_for_node(h1, service, &["h1", "h3"]));
     for service in WITH_DATA {
-        eventually(&format!("{service} waits for its data"), || {
-            let tasks = h1.tasks(service)?;
-            ensure!(tasks.iter().all(|task| task.state != "Running" && ["", "h2"].contains(&task.node.as_str())), "{tasks:#?}");
-            ensure!(tasks.iter().any(|task| task.state == "Pending" && !task.error.is_empty()), "{tasks:#?}");
-            Ok(())
-        });
+        let task = h1.wait_for_task_error(service, "it stays on the drained node");
+        assert!(task.is_running() && task.node == "h2", "{task:?}");
     }
+    // Its `pre_stop` hook runs on the drained node too.
+    h1.line("service update --no-resolve-image --force app_web").unwrap();
     h1.line("volume move database_dir.data h3").unwrap();
     set_availability("active", "h2");
     let check_all = || {

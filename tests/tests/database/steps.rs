@@ -15,7 +15,7 @@ pub enum Step {
     Rollback,
     /// An update without the volume, which fails and is rolled back automatically.
     DropMount,
-    /// Drains the database's node, and runs one of the commands that the pending task names.
+    /// Drains the database's node, and runs one of the commands that its task names.
     Drain,
     Move,
     /// A move, and a power-off as soon as the command has returned.

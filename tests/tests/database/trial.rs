@@ -189,8 +189,10 @@ impl<'a> Trial<'a> {
         let reason = self.cluster.rconctl(manager).wait_for_task_error("db", &undrain).error;
         let remedies = commands_in(&reason);
         assert_eq!(remedies.len(), 2, "{reason}");
-        self.follow(manager, remedies.choose(random).unwrap());
-        if self.database.wait_for_task_after(&self.task.id).node != self.task.node {
+        let remedy = remedies.choose(random).unwrap();
+        self.follow(manager, remedy);
+        if remedy.contains("volume move") {
+            assert_ne!(self.database.wait_for_task_after(&self.task.id).node, self.task.node);
             self.remove_original();
         }
         self.command(manager, &undrain);

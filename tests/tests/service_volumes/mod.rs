@@ -61,12 +61,12 @@ fn wait_for_db(manager: Rconctl<'_>, node: &str, starts: usize) {
     });
 }
 
-/// Waits until a pending task of `db` names a command that starts with these words, and returns it without `rconctl`.
+/// Waits until a pending or kept task of `db` names a command that starts with these words, and returns it without `rconctl`.
 #[track_caller]
 fn advised(manager: Rconctl<'_>, start: &str) -> String {
     eventually(&format!("db advises `{start}`"), || {
         let tasks = manager.tasks("db")?;
-        let mut commands = tasks.iter().filter(|task| task.state == "Pending").flat_map(|task| task.error.split('`'));
+        let mut commands = tasks.iter().filter(|task| task.state == "Pending" || task.is_running()).flat_map(|task| task.error.split('`'));
         commands
             .find_map(|text| text.strip_prefix("rconctl ").filter(|command| command.starts_with(start)))
             .map(str::to_owned)

@@ -169,10 +169,8 @@ fn a_drain_fails_while_a_replicated_volume_cannot_leave_the_node() {
     let h1 = cluster.rconctl("h1");
     h1.line("node update --availability pause h1").unwrap();
     create_with_labels(h1);
-    // The second command finds no task on the node.
-    for _ in 0..2 {
-        assert_refused(h1, "node update --availability drain --wait h2", "node `h2` still has a replicated volume");
-    }
+    assert_refused(h1, "node update --availability drain --wait h2", "node `h2` still has a replicated volume");
+    wait_for_db(h1, "h2", 1);
 }
 
 #[test]
@@ -307,10 +305,13 @@ fn a_standby_never_starts_beside_a_primary_with_a_one_way_partition_or_a_frozen_
         assert_eq!(cluster.rconctl("h3").line("ps --all --quiet").unwrap(), "");
     };
     cluster.with_frozen_daemon("h2", try_everything);
-    wait_for_db(h1, "h2", 3);
+    h1.wait_for_node("h2", "Ready");
+    h1.wait_for_tasks("db", 1);
     h1.wait_until_replicated("data");
     cluster.lab.partition(&["h2"], Direction::OneWay).unwrap();
     try_everything();
     cluster.lab.heal().unwrap();
-    wait_for_db(h1, "h2", 4);
+    // A promotion that begins before the node counts as down restarts the task, so the number of starts varies.
+    eventually("db runs on h2", || h1.line("service exec db.1 test -s /data/starts"));
+    assert_eq!(h1.wait_for_tasks("db", 1)[0].node, "h2");
 }

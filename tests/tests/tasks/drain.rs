@@ -6,7 +6,7 @@ use rcon_tests::machine_can;
 use super::{SERVER, cluster, create, task_in, tasks};
 
 #[test]
-fn a_drain_waits_until_replacements_run_and_names_those_that_cannot() {
+fn a_drain_waits_until_replacements_run_and_fails_if_a_task_cannot_leave() {
     if !machine_can() {
         return;
     }
@@ -24,8 +24,9 @@ fn a_drain_waits_until_replacements_run_and_names_those_that_cannot() {
     let drained = h1.finish(&["node", "update", "--availability", "drain", "--wait", "h2"]).unwrap();
     let web = tasks(&cluster, "web").unwrap().remove(0);
     assert_eq!((web.node.as_str(), web.status.state()), ("h1", TaskState::Running));
-    let warning = "db.1 is not running: no suitable node (volume `db-1` is on node h2";
-    assert!(drained.status.success() && drained.stderr.contains(warning), "{}", drained.stderr);
+    let warning = "db.1: it stays on the drained node: no suitable node (volume `db-1` is on node h2";
+    assert!(!drained.status.success() && drained.stderr.contains(warning), "{}", drained.stderr);
+    assert_eq!(tasks(&cluster, "db").unwrap().remove(0).status.state(), TaskState::Running);
     let repeated = h1.finish(&["node", "update", "--availability", "drain", "--wait", "h2"]).unwrap();
     assert!(repeated.stderr.contains(warning), "{repeated:?}");
 }

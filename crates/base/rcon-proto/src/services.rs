@@ -1,11 +1,14 @@
 //! What managers, nodes and clients must derive from services and tasks in the same way: defaults, names, ids and the order of states.
 
-use std::net::Ipv4Addr;
+use std::{borrow::Cow, net::Ipv4Addr};
 
 use ipnet::Ipv4Net;
 use rcon_types::{Backoff, EndpointId, NetworkId, NodeId, TaskId};
 
-use crate::v1::{self, TaskState};
+use crate::{
+    replication::{SETTING_LABELS, STANDBY_LABEL},
+    v1::{self, TaskState, mount::Source},
+};
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -185,7 +188,7 @@ impl v1::ServiceSpec {
         self.labels.get(STACK_LABEL).map(String::as_str)
     }
 
-    /// Whether it has these tasks and ports, wherever it places them.
+    /// Whether it has these tasks and ports, wherever it places them, and however it tunes the standbys of their volumes.
     #[must_use]
     pub fn has_same_work(&self, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
         let (Some(wanted), Some(actual)) = (&self.task, task) else { return false };
@@ -205,11 +208,33 @@ impl v1::ServiceSpec {
             post_start,
             pre_stop,
         } = wanted;
-        (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
+        container.as_ref().map(without_standby_settings) == actual.container.as_ref().map(without_standby_settings)
+            && (reservations, restart, secrets) == (&actual.reservations, &actual.restart, &actual.secrets)
             && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
             && (*drains_requests, *restricts_api_socket) == (actual.drains_requests, actual.restricts_api_socket)
             && (seeds, post_start, pre_stop) == (&actual.seeds, &actual.post_start, &actual.pre_stop)
             && self.endpoint.as_ref() == endpoint
+    }
+}
+
+/// The leader applies those labels to a volume while its tasks run.
+fn without_standby_settings(container: &v1::CreateContainerRequest) -> Cow<'_, v1::CreateContainerRequest> {
+    let mut plain = Cow::Borrowed(container);
+    for (position, mount) in container.mounts.iter().enumerate() {
+        if matches!(&mount.source, Some(Source::Volume(volume)) if volume.labels.contains_key(STANDBY_LABEL))
+            && let Some(Source::Volume(volume)) = &mut plain.to_mut().mounts[position].source
+        {
+            volume.labels.retain(|label, _| !SETTING_LABELS.contains(&label.as_str()));
+        }
+    }
+    plain
+}
+
+impl v1::TaskView {
+    /// Whether it is not replaced although its node is down.
+    #[must_use]
+    pub fn awaits_its_node(&self) -> bool {
+        self.node_state() == v1::NodeState::Down && self.pending_reason() == v1::PendingReason::Volume
     }
 }
 

@@ -9,12 +9,13 @@ use rcon_types::{TaskId, failure::Reason};
 use crate::{
     dependencies,
     pending_detail::{pending_text, waiting},
-    scheduler::explain_unplaced,
+    scheduler::{explain_assigned, explain_unplaced},
 };
 
 /// Why each of these tasks has no node, such as `no suitable node (insufficient resources on 3 nodes)`, followed by what to do about it.
 ///
-/// Tasks that are not pending are left out, and so are those that the leader is about to place.
+/// A task that has a node is included if it is not replaced although that node is down or drained, or if it waits for a sole writer. Others
+/// are left out, and so are those that the leader is about to place.
 #[must_use]
 pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, String> {
     explain_pending(state, tasks).into_iter().map(|(id, (_, text))| (id, text)).collect()
@@ -41,5 +42,6 @@ pub fn pending_details(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (Pen
         }
     }
     reasons.extend(explain_unplaced(state, &unplaced));
+    reasons.extend(explain_assigned(state, tasks));
     reasons
 }

@@ -103,6 +103,8 @@ struct Cache {
     changed_slots: BTreeMap<ServiceId, BTreeSet<Slot>>,
     service_timers: Timers<ServiceId>,
     orphan_timers: Timers<NodeId>,
+    /// The nodes whose timer has expired, and that still have sole writers. Time alone does not confirm the end of those.
+    overdue_nodes: BTreeSet<NodeId>,
 }
 
 impl Cache {
@@ -196,8 +198,15 @@ impl Cache {
         self.tables.queue.wake_all();
     }
 
-    /// The services whose claims an operator has changed have a new version, so only global jobs are decided again here.
+    /// The services whose claims an operator has changed have a new version. So only global jobs are decided again here, and the tasks
+    /// that their volumes keep on nodes that are down or drained.
     fn volumes_changed(&mut self, state: &State) {
+        let closed = state.nodes().filter(|(_, node)| !scheduler::takes_tasks(node));
+        for (_, task) in closed.flat_map(|(id, _)| state.tasks_of_node(id)).filter(|(_, task)| task.is_active()) {
+            if let Ok(service) = ServiceId::from_slice(&task.service_id) {
+                self.decide_again(service, Slot::of(task));
+            }
+        }
         let follows_volumes = |spec: &v1::ServiceSpec| {
             spec.mode() == v1::ServiceMode::GlobalJob
                 && spec.task.iter().flat_map(v1::TaskSpec::named_volumes).any(|(_, volume)| !volume.is_shared())
@@ -267,6 +276,7 @@ impl Cache {
     }
 
     fn set_orphan_timer(&mut self, state: &State, id: NodeId, clock: Clock) {
+        self.overdue_nodes.remove(&id);
         let down = state.node(id).filter(|node| node.state() == v1::NodeState::Down);
         self.orphan_timers.set(id, down.map(|node| clock.after_grace(node.state_changed_ms.saturating_add(ORPHAN_AFTER_MS))));
     }
@@ -276,8 +286,14 @@ impl Cache {
         self.follow_paired_slots(state);
         let mut batch = Batch { state, primaries: Primaries::new(state), tables: &mut self.tables, new_id, ops: Vec::new() };
         while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
-            state.tasks_of_node(node).filter(|(_, task)| task.is_active()).for_each(|(_, task)| batch.push(orphan(task)));
+            self.overdue_nodes.insert(node);
         }
+        self.overdue_nodes.retain(|node| {
+            let active = state.tasks_of_node(*node).map(|(_, task)| task).filter(|task| task.is_active());
+            let (writers, others): (Vec<&v1::Task>, Vec<&v1::Task>) = active.partition(|task| volumes::is_sole_writer(state, task));
+            others.into_iter().for_each(|task| batch.push(orphan(task)));
+            !writers.is_empty()
+        });
         while let Some(service) = self.service_timers.pop_due(clock.now_ms) {
             self.dirty.insert(service);
         }

@@ -20,8 +20,8 @@ mod usage;
 use std::{cell::OnceCell, collections::BTreeSet};
 
 use binding::Binding;
-pub(crate) use explain::explain_unplaced;
-pub(crate) use filter::{check_node, takes_tasks};
+pub(crate) use explain::{explain_assigned, explain_unplaced};
+pub(crate) use filter::{check_node, takes_tasks, takes_tasks_of};
 pub(crate) use placer::Placer;
 use queue::Class;
 pub(crate) use queue::lacks_address;
@@ -236,7 +236,7 @@ impl Group<'_, '_> {
         let id = required.or_else(|| predecessors.last()?.1.node())?;
         let here: Vec<TaskId> = predecessors.iter().filter(|(_, old)| old.node() == Some(id)).map(|(old, _)| *old).collect();
         let checked = if outdated::is_replacement(task) {
-            filter::check_node_for_replacement(state, self.template, id)
+            filter::check_node_for_slot(state, self.template, task.slot, id)
         } else {
             state.node(id).map_or(Err(filter::Filter::Available), |node| filter::check_node(state, self.template, node))
         };
@@ -258,11 +258,12 @@ impl Group<'_, '_> {
         None
     }
 
-    /// A drained task whose replacement has nowhere to go stops all the same, unless its service asks for start-first and no
+    /// A drained task whose replacement has nowhere to go stops all the same, unless its service asks for start-first, or a
     /// volume binds it to the node.
     fn drain_stops_first(&self, batch: &Batch<'_>, task: &v1::Task, needs: &Needs) -> bool {
         let service = ServiceId::from_slice(&task.service_id).ok().and_then(|id| batch.state.service(id));
         task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Drain)
-            && (needs.is_bound() || service.is_some_and(|service| !Rollout::of(service).keeps_drained_tasks))
+            && !needs.is_bound()
+            && service.is_some_and(|service| !Rollout::of(service).keeps_drained_tasks)
     }
 }

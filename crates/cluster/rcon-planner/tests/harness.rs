@@ -12,7 +12,7 @@ use agent::Agent;
 use log::Log;
 use rcon_proto::{
     format,
-    v1::{self, Availability, NodeState, ServiceChange, TaskState, UpdateState},
+    v1::{self, Availability, NodeState, ServiceChange, UpdateState},
 };
 use rcon_types::TaskId;
 
@@ -103,6 +103,26 @@ impl Cluster {
         self.log.set_node_state(node, NodeState::Ready);
     }
 
+    /// Ends the containers of a node, if it is disconnected.
+    pub fn power_off(&mut self, node: u16) {
+        if let Some(agent) = self.disconnected.get_mut(&node) {
+            agent.containers.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| agent.exit(id, 255));
+        }
+    }
+
+    /// Confirms that the host of a node is off, and returns the slots that were released.
+    pub fn confirm_off(&mut self, node: u16) -> Vec<String> {
+        let (slots, ops) = rcon_planner::volumes::release_writers(&self.log.state, log::node_id(node), self.log.now_ms);
+        self.log.apply(ops);
+        slots
+    }
+
+    /// How many containers have a process, also on disconnected nodes.
+    pub fn live_containers(&self) -> usize {
+        let agents = self.agents.values().chain(self.disconnected.values());
+        agents.flat_map(|agent| agent.containers.values()).filter(|container| container.is_alive()).count()
+    }
+
     /// Ends the running container of a slot with an exit code.
     pub fn exit(&mut self, slot: u64, code: i32) {
         let (id, _) = self.log.state.tasks().find(|(_, task)| task.slot == slot && task.is_serving()).unwrap();
@@ -167,7 +187,7 @@ impl Cluster {
     }
 
     pub fn pending_reasons(&self) -> Vec<String> {
-        let ids: Vec<TaskId> = self.log.state.tasks().filter(|(_, task)| task.state() == TaskState::Pending).map(|(id, _)| id).collect();
+        let ids: Vec<TaskId> = self.log.state.tasks().map(|(id, _)| id).collect();
         rcon_planner::pending_reasons(&self.log.state, &ids).into_values().collect()
     }
 

@@ -19,6 +19,7 @@ mod scaling;
 mod scheduling;
 mod sidecars;
 mod simulation;
+mod staying;
 mod update_progress;
 mod updates;
 mod volume_binds;

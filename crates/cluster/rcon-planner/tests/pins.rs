@@ -17,7 +17,7 @@ fn a_pinned_slot_waits_for_its_node_and_says_so() {
     assert!(reasons[0].starts_with("no suitable node (volume `data` is on node h1, which is down); start that node"), "{reasons:?}");
     cluster.log.upgrade_node(1);
     cluster.reconnect(1);
-    assert_eq!(cluster.run(5), ["1 down 1 v1", "2 up 1 v1"]);
+    assert!(cluster.run(5).is_empty());
     assert_eq!(cluster.placement(), "1:h1");
 }
 
@@ -61,6 +61,7 @@ fn a_pin_for_an_external_volume_binds_nothing_after_the_upgrade() {
     cluster.upgrade();
     cluster.run(1);
     cluster.disconnect(1);
+    cluster.confirm_off(1);
     cluster.run(30);
     assert_eq!(cluster.placement(), "1:h2");
 }

@@ -142,13 +142,12 @@ fn whatever_shares_a_volume_with_a_sidecar_is_placed_with_its_primary() {
 }
 
 #[test]
-fn a_primary_waits_with_the_data_of_its_sidecar_during_a_drain() {
+fn a_primary_stays_with_the_data_of_its_sidecar_during_a_drain() {
     let mut cluster = deployed(2, [vpn(1), client(1).volume("")]);
     assert_eq!(cluster.placement(), "1:h1");
     cluster.set_availability(1, Availability::Drain);
-    cluster.run(60);
-    assert!(tasks_of(&cluster, "vpn").iter().all(|task| !task.is_serving()));
-    cluster.set_availability(1, Availability::Active);
+    assert!(cluster.run(60).is_empty());
+    crash(&mut cluster, &["vpn"]);
     cluster.run(60);
     assert_eq!((paired_slots(&cluster), cluster.placement()), (vec![1], "1:h1".to_owned()));
 }

@@ -18,6 +18,7 @@ mod operator;
 mod random;
 mod regressions;
 mod restores;
+mod shared_storage;
 mod situations;
 mod standby;
 mod worker;

@@ -222,6 +222,7 @@ fn a_bound_directory_that_is_only_read_or_is_labelled_as_shared_ties_no_slot() {
         cluster.create(spec);
         cluster.run(5);
         cluster.disconnect(1);
+        cluster.confirm_off(1);
         cluster.run(30);
         assert_eq!(cluster.nodes_of("web"), [2]);
     }

@@ -35,7 +35,7 @@ fn a_slot_waits_for_the_node_of_its_volume_and_names_the_ways_out() {
                   `rconctl volume import --node h2 data FILE` and `rconctl volume adopt data h2`, or start empty with `rconctl volume forget data`";
     assert_eq!(cluster.pending_reasons(), [reason]);
     cluster.reconnect(1);
-    assert_eq!(cluster.run(5), ["1 down 1 v1", "2 up 1 v1"]);
+    assert_eq!((cluster.run(5), cluster.placement()), (vec![], "1:h1".to_owned()));
     cluster.set_availability(1, Availability::Drain);
     assert_pending(&mut cluster, "`rconctl node update --availability active h1`, or move the volume with `rconctl volume move data h2`");
 }
@@ -228,6 +228,7 @@ fn an_external_volume_binds_nothing_but_needs_a_node_that_has_it() {
     cluster.create(db(1));
     cluster.run(5);
     cluster.disconnect(1);
+    cluster.confirm_off(1);
     cluster.run(30);
     assert_eq!(cluster.placement(), "1:h3");
     cluster.remove_node(1);
@@ -260,9 +261,9 @@ fn start_first_becomes_stop_first_without_a_timeout() {
 }
 
 #[test]
-fn start_first_is_honoured_unless_a_task_writes_to_a_local_volume_and_then_the_command_says_so() {
+fn start_first_is_honoured_unless_a_task_has_to_be_the_only_writer_and_then_the_command_says_so() {
     for (spec, content, starts_first) in
-        [(read_only(db(1)), VolumeContent::Data, true), (db(1), VolumeContent::External, true), (db(1), VolumeContent::Data, false)]
+        [(read_only(db(1)), VolumeContent::Data, true), (db(1), VolumeContent::External, false), (db(1), VolumeContent::Data, false)]
     {
         let mut cluster = Cluster::new(1);
         cluster.put_volume(1, "data", content);

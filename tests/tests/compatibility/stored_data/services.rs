@@ -125,19 +125,23 @@ fn assert_slots_stay_on_a_drained_node(cluster: &Cluster, data: &Path) {
     let slots: Vec<String> = tasks.filter(|task| task.node == "h2").map(|task| task.name).collect();
     assert!(slots.len() >= 3, "{slots:?}");
     h1.line("node update --availability drain h2").unwrap();
-    slots.iter().for_each(|slot| wait_until_pending(cluster, slot));
+    for slot in &slots {
+        let tasks = h1.running_tasks(slot.split_once('.').unwrap().0).unwrap();
+        assert!(tasks.iter().any(|task| task.name == *slot && task.error.contains("it stays on the drained node")), "{tasks:#?}");
+    }
     h1.line("node update --availability active h2").unwrap();
     assert_as_recorded(cluster, &data.join("pins.json"));
 }
 
-/// Waits until a slot has no running task, and one that says why it is pending.
+/// Waits until a slot has a task that says why it is pending, and none that runs on a node that is up.
 pub fn wait_until_pending(cluster: &Cluster, slot: &str) {
     let (service, _) = slot.split_once('.').unwrap();
     eventually(&format!("{slot} is pending"), || {
         let mut tasks = cluster.rconctl("h1").tasks(service)?;
         tasks.retain(|task| task.name == slot);
-        ensure!(tasks.iter().all(|task| task.state != "Running"), "{tasks:#?}");
-        ensure!(tasks.iter().any(|task| task.state == "Pending" && !task.error.is_empty()), "{tasks:#?}");
+        let awaits_node = |task: &rcon_tests::Task| task.error.contains("which is down");
+        ensure!(tasks.iter().all(|task| task.state != "Running" || awaits_node(task)), "{tasks:#?}");
+        ensure!(tasks.iter().any(|task| (task.state == "Pending" && !task.error.is_empty()) || awaits_node(task)), "{tasks:#?}");
         Ok(())
     });
 }

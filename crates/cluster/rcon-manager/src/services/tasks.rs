@@ -37,10 +37,14 @@ fn with_state(views: &[(TaskId, v1::TaskView)], wanted: &[v1::TaskState]) -> Vec
 }
 
 pub(crate) fn add_pending_reasons(state: &State, views: &mut [(TaskId, v1::TaskView)]) {
-    let mut reasons = rcon_planner::pending_details(state, &with_state(views, &[v1::TaskState::Pending]));
+    let mut reasons = rcon_planner::pending_details(state, &views.iter().map(|(id, _)| *id).collect::<Vec<_>>());
     for (id, view) in views {
         let (Some(task), Some((reason, detail))) = (&mut view.task, reasons.remove(id)) else { continue };
-        task.status.get_or_insert_default().error = rcon_planner::pending_text(&detail);
+        let status = task.status.get_or_insert_default();
+        // That a task stays on a drained node is no reason for it not to run, and hides no other warning.
+        if reason != v1::PendingReason::Unspecified || (status.state() == v1::TaskState::Running && status.error.is_empty()) {
+            status.error = rcon_planner::pending_text(&detail);
+        }
         (view.pending_reason, view.pending_detail) = (reason.into(), Some(detail));
     }
 }

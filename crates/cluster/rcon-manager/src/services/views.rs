@@ -38,8 +38,12 @@ pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Fail
 pub(crate) fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
     let network_names = network_names(state, service.spec.iter().chain(&service.previous_spec));
     let tasks = ServiceId::from_slice(&service.id).into_iter().flat_map(|id| state.tasks_of_service(id));
-    let suspect_tasks = tasks.filter(|(_, task)| is_suspect(task)).count() as u64;
+    let suspect_tasks = tasks.filter(|(_, task)| is_suspect(task) || is_on_drained_node(state, task)).count() as u64;
     v1::ServiceView { network_names, suspect_tasks, ..rcon_planner::view(state, service) }
+}
+
+pub(crate) fn is_on_drained_node(state: &State, task: &v1::Task) -> bool {
+    task.is_active() && task.node().and_then(|id| state.node(id)).is_some_and(|node| node.availability() == v1::Availability::Drain)
 }
 
 pub(crate) fn is_suspect(task: &v1::Task) -> bool {

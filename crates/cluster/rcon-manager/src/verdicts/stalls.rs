@@ -126,6 +126,9 @@ pub(super) fn overdue(view: &v1::ServiceView, tasks: &[v1::TaskView], clock: &mu
     if deadline_ms == Some(0) {
         return None;
     }
+    if tasks.iter().any(v1::TaskView::awaits_its_node) && clock.reached(since_ms.saturating_add(start_ms)) {
+        return Some(unconverged(view, name, first_problem(tasks)));
+    }
     let is_late = |task: &&v1::Task| task.state() < TaskState::Running && !task.is_meant_to_stop() && !(is_job && task.assigned_ms != 0);
     let begun_ms = |task: &v1::Task| {
         task.created_ms.max(task.assigned_ms).max(since_ms).saturating_add(task.origin.as_ref().map_or(0, |origin| origin.stop_wait_ms))

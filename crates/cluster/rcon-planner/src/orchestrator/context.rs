@@ -222,11 +222,13 @@ impl<'a> Context<'a> {
         super::is_on_down_node(self.state, task)
     }
 
+    /// Whether a drain takes the task off its node. It spares one whose replacement could not start elsewhere.
     pub fn is_draining(&self, task: &v1::Task) -> bool {
-        self.node_of(task).is_some_and(|node| node.availability() == Availability::Drain)
+        let stays = || volumes::is_tied(self.state, task) || (self.is_down(task) && volumes::outlasts_outage(self.state, task));
+        self.node_of(task).is_some_and(|node| node.availability() == Availability::Drain) && !stays()
     }
 
-    /// When the task is replaced because its node is down.
+    /// When the task is replaced or withdrawn because its node is down.
     pub fn lost_at_ms(&self, task: &v1::Task) -> Option<u64> {
         let node = self.node_of(task).filter(|node| node.state() == NodeState::Down)?;
         let silent_since_ms = node.state_changed_ms.saturating_sub(SILENT_BEFORE_DOWN_MS);

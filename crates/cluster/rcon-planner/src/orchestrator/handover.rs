@@ -1,7 +1,7 @@
 //! How a slot passes from one task to the next: which of the two stops or starts first.
 //!
 //! Stop-first: the new task is held at READY until it is prepared; the old one stops; the new one starts when the old has ended,
-//! however long that takes, or when its node is down.
+//! however long that takes, or when its node is down and they write to no common volume.
 //! Start-first: the new task starts; the old one stops when the new is running. Tasks that cannot coexist always go stop-first.
 //! Without a named order, a task starts first only beside one that listens on TCP, and only if both can overlap.
 
@@ -46,10 +46,18 @@ impl<'a> SlotPlanner<'a> {
 
     /// Starts a task that is held at READY, once its restart delay is over and no other task is in its way.
     pub fn start_when_clear(&mut self, (id, task): TaskRef<'a>) {
-        if task.desired_state() == TaskState::Ready && self.reached(task::origin(task).start_after_ms) && self.is_clear_to_start(Some(task))
+        if task.desired_state() == TaskState::Ready
+            && (self.follows_failover(task) || self.reached(task::origin(task).start_after_ms))
+            && self.is_clear_to_start(Some(task))
         {
             self.start(id);
         }
+    }
+
+    /// Whether a standby has taken over since the task before this one was assigned. Its end was the node's fault, and needs no delay.
+    fn follows_failover(&self, new: &v1::Task) -> bool {
+        let last = self.tasks.iter().rfind(|(_, old)| old.sequence < new.sequence && old.assigned_ms != 0);
+        last.is_some_and(|(_, old)| volumes::has_failed_over(self.context.state, old))
     }
 
     /// Whether the slot's other tasks let this one start. `None` stands for a task that is about to be created.
@@ -111,7 +119,7 @@ impl<'a> SlotPlanner<'a> {
         listens && old.anonymous_volumes().is_empty() && can_overlap(old_template) && can_overlap(new_template)
     }
 
-    /// Whether one of the tasks writes to a local volume of the other, or they may need the same port or the last place of one node.
+    /// Whether the tasks must not share their volumes, or they may need the same port or the last place of one node.
     fn cannot_coexist(&self, new: Option<&v1::Task>, old: &v1::Task) -> bool {
         let context = self.context;
         let new_template = new.and_then(|new| context.state.template_of(new)).unwrap_or(context.template);

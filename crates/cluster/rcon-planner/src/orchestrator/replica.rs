@@ -12,7 +12,7 @@ use super::{
     slot::{SlotPlanner, TaskRef},
     task::{self, is_rolling, origin},
 };
-use crate::scheduler::takes_tasks;
+use crate::scheduler::{takes_tasks, takes_tasks_of};
 
 impl<'a> SlotPlanner<'a> {
     pub fn plan_replica(&mut self) {
@@ -97,7 +97,8 @@ impl<'a> SlotPlanner<'a> {
         // A task elsewhere does not mount the volumes. Its replacement has to exist, so that it can say what it waits for.
         let pin = self.pin().filter(|pin| task.node() == Some(*pin));
         let awaits_upgrade = (pin.is_some() || matches!(self.slot, Slot::Node(_))) && self.awaits_upgrade(task);
-        let can_be_placed = self.is_open() && !awaits_upgrade && pin.is_none_or(|pin| context.state.node(pin).is_some_and(takes_tasks));
+        let is_usable = |pin| takes_tasks_of(context.state, context.template, task.slot, pin);
+        let can_be_placed = self.is_open() && !awaits_upgrade && pin.is_none_or(is_usable);
         self.decision.summary.deferred = is_outdated && !can_be_placed && !context.is_down(task) && !context.is_draining(task);
         let is_hold_overdue = is_outdated && self.is_hold_overdue();
         let wanted = match task.state() {

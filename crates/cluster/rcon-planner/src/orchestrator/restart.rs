@@ -6,7 +6,7 @@ use rcon_proto::{
 };
 
 use super::{Context, task};
-use crate::{constraint, spec::supports_platform};
+use crate::{constraint, spec::supports_platform, volumes};
 
 /// The least time between the creations of a task that never ran and of its successor, whatever the delay.
 const MIN_RETRY_INTERVAL_MS: u64 = 500;
@@ -46,11 +46,13 @@ pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
     }
     let was_stable = task.running_ms != 0 && ended_ms.saturating_sub(task.running_ms) >= MAX_RESTART_DELAY_MS;
     let crashes = if was_stable { 0 } else { origin.crashes };
-    let held_until_ms = task::origin(task).start_after_ms;
+    // After a failover a task runs before the end of its delay.
+    let held_until_ms = if task.running_ms == 0 { task::origin(task).start_after_ms } else { 0 };
     origin.set_cause(TaskCause::Restart);
     origin.crashes = crashes.saturating_add(1);
     origin.start_after_ms = ended_ms.max(held_until_ms).saturating_add(policy.delay_after_ms(crashes));
     let create_at_ms = match task.running_ms {
+        _ if volumes::has_failed_over(context.state, task) => 0,
         0 => held_until_ms.max(task.created_ms.saturating_add(MIN_RETRY_INTERVAL_MS)),
         _ if context.is_down(task) => task::end(task).map_or(0, |end| end.time_ms.saturating_add(RETURNING_NODE_MS)),
         _ => 0,

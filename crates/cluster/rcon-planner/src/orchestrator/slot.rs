@@ -18,6 +18,8 @@ pub(crate) struct Decision {
     /// New desired states. They precede the creation, so that a slot never has one task too many.
     transitions: Vec<(TaskId, TaskState)>,
     create: Option<v1::Task>,
+    /// A task that is kept on a node that is down, and is to get no more traffic.
+    withdraw: Option<TaskId>,
     /// When the decision would differ, even if nothing changes.
     pub wake_at_ms: Option<u64>,
     /// Whether a change of a node on which the slot has no task may change the decision.
@@ -28,11 +30,14 @@ pub(crate) struct Decision {
 
 impl Decision {
     pub fn has_operations(&self) -> bool {
-        self.create.is_some() || !self.transitions.is_empty()
+        self.create.is_some() || self.withdraw.is_some() || !self.transitions.is_empty()
     }
 
     /// Adds the operations to a batch, and returns the id of the new task.
     pub fn emit(self, context: &Context<'_>, slot: Slot, batch: &mut Batch<'_>) -> Option<TaskId> {
+        if let Some(kept) = self.withdraw.and_then(|id| context.state.task(id)) {
+            batch.push(task::withdrawal(kept));
+        }
         for (id, desired) in self.transitions {
             batch.set_desired_state(id, desired);
         }
@@ -139,7 +144,12 @@ impl<'a> SlotPlanner<'a> {
         }
         let mut evicted = None;
         for (id, task) in self.live.clone() {
-            if self.must_leave(task) || self.context.lost_at_ms(task).is_some_and(|time_ms| self.reached(time_ms)) {
+            let must_leave = self.must_leave(task);
+            let is_lost = !must_leave && self.context.lost_at_ms(task).is_some_and(|time_ms| self.reached(time_ms));
+            // A task whose replacement has begun is about to stop anyway.
+            if is_lost && self.live.len() == 1 && volumes::outlasts_outage(self.context.state, task) {
+                self.decision.withdraw = task.is_serving().then_some(id);
+            } else if must_leave || is_lost {
                 self.stop(id);
                 evicted = Some(task);
             }

@@ -2,8 +2,11 @@
 
 use std::sync::LazyLock;
 
-use rcon_proto::v1::{self, NodeState, TaskCause, TaskState};
+use rcon_proto::v1::{self, NodeState, TaskCause, TaskState, op::Op};
 use rcon_state::State;
+
+/// The warning of a task that the leader has withdrawn.
+const NODE_DOWN: &str = "its node is down";
 
 /// How and when a task ended, or began to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +30,15 @@ pub(super) fn end(task: &v1::Task) -> Option<End> {
 
 /// Whether its node has taken a running task out of service. It does so with an unhealthy one long before that has ended.
 pub(crate) fn is_withdrawn_by_node(task: &v1::Task) -> bool {
-    task.state() == TaskState::Running && !task.is_meant_to_stop() && !task.is_serving()
+    let is_by_leader = task.status.as_ref().is_some_and(|status| status.error == NODE_DOWN);
+    task.state() == TaskState::Running && !task.is_meant_to_stop() && !task.is_serving() && !is_by_leader
+}
+
+/// Takes a running task out of service in the name of its node, which is down. The node's next report undoes that.
+pub(super) fn withdrawal(task: &v1::Task) -> Op {
+    let logged = task.status.clone().unwrap_or_default();
+    let status = v1::TaskStatus { withdrawn: true, error: NODE_DOWN.to_owned(), hint: String::new(), ..logged };
+    Op::ReportTask(v1::TaskReport { task_id: task.id.clone(), node_id: task.node_id.clone(), status: Some(status) })
 }
 
 pub(crate) fn is_on_down_node(state: &State, task: &v1::Task) -> bool {

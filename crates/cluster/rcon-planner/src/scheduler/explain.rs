@@ -2,7 +2,7 @@
 
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap};
 
-use rcon_proto::v1::{self, PendingDetail, PendingReason, TaskState};
+use rcon_proto::v1::{self, Availability, PendingDetail, PendingReason, TaskState};
 use rcon_state::{Slot, State};
 use rcon_types::{NodeId, TaskId, failure::Reason};
 
@@ -15,9 +15,11 @@ use super::{
     usage::Load,
 };
 use crate::{
+    orchestrator::is_on_down_node,
+    outdated,
     pending_detail::{no_node, waiting},
     sidecars::{self, Primaries},
-    volumes::{Advice, Needs, Resolver},
+    volumes::{self, Advice, Needs, Obstacle, Resolver},
 };
 
 /// Why no node is found for each of these pending tasks, and what to do about it. Those that are about to be placed are left out.
@@ -70,6 +72,39 @@ pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
         reasons.extend(reason.map(|reason| (id, (kind, reason))));
     }
     reasons
+}
+
+/// Why assigned tasks are not replaced on a node that is down or drained, or wait for the sole writer before them.
+///
+/// A task that stays on a drained node waits for nothing, so its kind is UNSPECIFIED.
+pub(crate) fn explain_assigned(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (PendingReason, PendingDetail)> {
+    let tables = OnceCell::new();
+    let explain = |id: &TaskId| {
+        let task = state.task(*id).filter(|task| task.slot > 0 && task.is_active() && !task.is_meant_to_stop())?;
+        let (template, is_down) = (state.template_of(task)?, is_on_down_node(state, task));
+        let is_drained = state.node(task.node()?)?.availability() == Availability::Drain;
+        let is_kept = if is_down { volumes::outlasts_outage(state, task) } else { is_drained && volumes::is_tied(state, task) };
+        let may_wait = !is_down && task.desired_state() == TaskState::Ready && volumes::is_sole_writer(state, task);
+        let needs = (is_kept || may_wait).then(|| Resolver::new(state, template).needs(task.slot))?;
+        let waits = is_down || matches!(needs, Err(Obstacle::LostWriter { .. }));
+        if !is_kept && !waits {
+            return None;
+        }
+        let (fitting, general_reason) = (&OnceCell::new(), &OnceCell::new());
+        let explainer = Explainer { state, tables: tables.get_or_init(|| active_tasks(state)), template, fitting, general_reason };
+        let detail = match needs {
+            Err(obstacle) => Advice { state, template, fitting: &|| explainer.fitting_nodes() }.on_obstacle(&obstacle)?,
+            // A first task, unlike a replacement, is refused by a drained node.
+            Ok(needs) if needs.is_bound() => explainer.with_volumes(&v1::Task { sequence: 1, ..task.clone() }, &needs)?,
+            Ok(_) => waiting("it runs beside a task that its data keeps on this node".to_owned()),
+        };
+        if waits {
+            return Some((*id, (PendingReason::Volume, detail)));
+        }
+        let summary = format!("it stays on the drained node: {}", detail.summary);
+        Some((*id, (PendingReason::Unspecified, PendingDetail { summary, ..detail })))
+    };
+    tasks.iter().filter_map(explain).collect()
 }
 
 /// `counts` has the number of nodes that each filter refuses.
@@ -145,7 +180,8 @@ impl Explainer<'_> {
 
     fn on_node(&self, task: &v1::Task, id: NodeId) -> Option<Filter> {
         let Some(node) = self.state.node(id) else { return Some(Filter::Available) };
-        self.first_failure(node, &self.load_for(task, id))
+        let in_slot = filter::node_for_slot(self.state, self.template, task.slot, id).filter(|_| outdated::is_replacement(task));
+        self.first_failure(in_slot.as_deref().unwrap_or(node), &self.load_for(task, id))
     }
 
     fn load_for(&self, task: &v1::Task, id: NodeId) -> Load {

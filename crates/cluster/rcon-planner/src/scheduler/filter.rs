@@ -1,5 +1,7 @@
 //! The filters that a node must pass to get a task, and their explanations.
 
+use std::borrow::Cow;
+
 use rcon_proto::{
     devices,
     v1::{self, Availability, NodeState},
@@ -90,6 +92,20 @@ pub(crate) fn takes_tasks(node: &v1::Node) -> bool {
     node.state() == NodeState::Ready && matches!(node.availability(), Availability::Active | Availability::Unspecified)
 }
 
+/// Whether a node takes the replacements of a slot.
+pub(crate) fn takes_tasks_of(state: &State, template: &v1::Template, slot: u64, id: NodeId) -> bool {
+    node_for_slot(state, template, slot, id).is_some_and(|node| takes_tasks(&node))
+}
+
+/// A node as the filters see it for the replacements of a slot. A drained one is active for the slots that cannot leave it.
+pub(super) fn node_for_slot<'a>(state: &'a State, template: &v1::Template, slot: u64, id: NodeId) -> Option<Cow<'a, v1::Node>> {
+    let mut node = Cow::Borrowed(state.node(id)?);
+    if node.availability() == Availability::Drain && state.has_failover() && crate::volumes::tied_node(state, template, slot) == Some(id) {
+        node.to_mut().set_availability(Availability::Active);
+    }
+    Some(node)
+}
+
 /// The filters that do not depend on the node's tasks.
 pub(crate) fn check_node(state: &State, template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
     OF_NODE.into_iter().find(|filter| !filter.passes(state, template, node, &Load::default())).map_or(Ok(()), Err)
@@ -97,7 +113,17 @@ pub(crate) fn check_node(state: &State, template: &v1::Template, node: &v1::Node
 
 /// [`check_node`] for a task that follows another in its slot. An outdated node passes if it has run the template.
 pub(super) fn check_node_for_replacement(state: &State, template: &v1::Template, id: NodeId) -> Result<(), Filter> {
-    match check_node(state, template, state.node(id).ok_or(Filter::Available)?) {
+    check_known_node(state, template, id, state.node(id).ok_or(Filter::Available)?)
+}
+
+/// The same in a given slot, which a drained node may have to keep.
+pub(super) fn check_node_for_slot(state: &State, template: &v1::Template, slot: u64, id: NodeId) -> Result<(), Filter> {
+    let node = node_for_slot(state, template, slot, id).ok_or(Filter::Available)?;
+    check_known_node(state, template, id, &node)
+}
+
+fn check_known_node(state: &State, template: &v1::Template, id: NodeId, node: &v1::Node) -> Result<(), Filter> {
+    match check_node(state, template, node) {
         Err(Filter::Outdated) if outdated::has_run(state, template, id, state.tasks_of_node(id)) => Ok(()),
         checked => checked,
     }

@@ -128,6 +128,7 @@ impl Advice<'_> {
                     remedy,
                 )
             }
+            Obstacle::LostWriter { name, node } => self.on_lost_writer(name, *node),
             Obstacle::InUse { name, node } if is_down(self.state, *node) && self.state.volume_copy(name, *node).is_some() => {
                 self.on_lost_node(name, *node)
             }
@@ -174,6 +175,16 @@ impl Advice<'_> {
             };
         }
         None
+    }
+
+    fn on_lost_writer(&self, name: &str, node: NodeId) -> PendingDetail {
+        let host = self.name(name, node);
+        let remedy = format!(
+            "start that node, or make sure that its host is off and run `rconctl volume promote --from-node {host} --host-is-off`, or \
+             remove it for good with `rconctl node rm --force {host}`"
+        );
+        let summary = format!("the only replica may still be writing to the shared volume `{name}` on node {host}, which is down");
+        PendingDetail { remedy, ..waiting(summary) }
     }
 
     fn on_move(&self, name: &str, from: NodeId, to: NodeId) -> PendingDetail {
@@ -253,8 +264,9 @@ impl Advice<'_> {
         if state.node(node).is_some_and(|node| outdated::is_outdated(state, node)) {
             remedies.push(outdated::remedy(state, &[host.as_str()]));
         }
-        let has_standby = state.replication_of(name, node).is_some_and(|record| record.standby().is_some());
-        if has_standby && state.node(node).is_some_and(|node| node.availability() == Availability::Drain) {
+        let is_automatic = |record: &v1::Replication| record.settings.is_none_or(|settings| settings.failover() != v1::Failover::Manual);
+        let moves_by_itself = state.replication_of(name, node).is_some_and(|record| record.standby().is_some() && is_automatic(record));
+        if moves_by_itself && state.node(node).is_some_and(|node| node.availability() == Availability::Drain) {
             remedies.push("wait until the volume has moved to its standby".to_owned());
         }
         if state.node(node).is_some_and(|node| matches!(node.availability(), Availability::Pause | Availability::Drain)) {

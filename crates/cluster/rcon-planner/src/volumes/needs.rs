@@ -93,6 +93,11 @@ pub(crate) enum Obstacle {
         name: String,
         node: NodeId,
     },
+    /// It is shared, and the service's only replica may still be writing to it on a node that is down.
+    LostWriter {
+        name: String,
+        node: NodeId,
+    },
 }
 
 impl Place {

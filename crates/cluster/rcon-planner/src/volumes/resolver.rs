@@ -14,6 +14,7 @@ use super::{
     lost_history,
     mounts::{self, SlotVolume},
     needs::{Effect, Need, Needs, Obstacle, Place},
+    sole_writer,
     survey::Survey,
     tasks,
 };
@@ -65,7 +66,27 @@ impl<'a> Resolver<'a> {
         if !needs.is_bound() {
             needs.volumes.extend(self.data_of_sidecars(slot));
         }
+        self.check_sole_writer(slot, &needs)?;
         self.check_choices(&needs).map(|()| needs)
+    }
+
+    /// Waits for the service's last writer on shared storage. The slot's own task on a node that is up is left to the update order.
+    fn check_sole_writer(&self, slot: u64, needs: &Needs) -> Result<(), Obstacle> {
+        let (state, template) = (self.state, self.template);
+        let services = self.namesakes.iter().filter(|_| sole_writer::is_single(state, template));
+        for (_, old) in services.flat_map(|service| state.tasks_of_service(*service)).filter(|(_, old)| old.is_active()) {
+            let Some((node, name)) = old.node().zip(sole_writer::contended(state, old, template)) else { continue };
+            let is_own = old.service_id == template.service_id && old.slot == slot;
+            if tasks::is_down(state, node) {
+                // A slot that is bound to that node has a better reason to give.
+                if needs.only_node() != Some(node) {
+                    return Err(Obstacle::LostWriter { name, node });
+                }
+            } else if !is_own && old.is_meant_to_stop() {
+                return Err(Obstacle::InUse { name, node });
+            }
+        }
+        Ok(())
     }
 
     /// A primary stays with the data of its sidecars, which cannot run without it.
@@ -307,7 +328,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Waits for the slot's tasks on other nodes that may write to one of the volumes. Those on the same node are left to that node, and
-    /// an external volume within one service to its update order.
+    /// an external volume within one service to [`Self::check_sole_writer`].
     fn check_earlier_tasks(&self, slot: u64, needs: &Needs) -> Result<(), Obstacle> {
         let state = self.state;
         for old in self.tasks_of_slot(slot).filter(|old| old.is_active()) {

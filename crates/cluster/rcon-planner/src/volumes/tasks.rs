@@ -88,6 +88,7 @@ pub(crate) fn excludes(state: &State, old: &v1::Task, template: &v1::Template) -
     (old.slot == 0 && old.changed_volumes().next().is_some())
         || (crate::directories::is_swapped(state, old, template) && old.node().is_some_and(|node| !is_down(state, node)))
         || contended_volumes(state, old, template).iter().any(|volume| holds(state, old, volume))
+        || super::sole_writer::contended(state, old, template).is_some()
 }
 
 /// Whether a global job has something to work on there: the node has each of its volumes that slots of other services use.

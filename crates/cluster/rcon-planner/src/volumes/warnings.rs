@@ -9,7 +9,7 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
 
-use super::{has_recorded_volumes, listing::node_list, mounts, uses_recorded_volumes};
+use super::{has_recorded_volumes, listing::node_list, mounts, sole_writer, uses_recorded_volumes};
 use crate::scheduler::check_node;
 
 /// The slots whose volumes are compared with those that exist.
@@ -26,10 +26,15 @@ pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::Serv
         let names = names(state, spec, volume);
         let existing: Vec<(NodeId, &v1::NodeVolume)> = names.iter().flat_map(|name| state.reported_volumes(name)).collect();
         let is_local = if existing.is_empty() { !volume.is_shared() } else { existing.iter().any(|(_, there)| !there.is_external()) };
-        if starts_first && is_local && !mount.read_only && !names.is_empty() {
+        let is_exclusive = is_local || (sole_writer::has_one_replica(spec) && !sole_writer::is_in_memory(volume));
+        if starts_first && is_exclusive && !mount.read_only && !names.is_empty() {
+            let (writes, remedy) = if is_local {
+                ("writes to the local", "mount the volume read-only")
+            } else {
+                ("has one replica, which writes to the shared", "if several may write to it, run two replicas")
+            };
             warnings.insert(format!(
-                "service `{}` writes to the local volume `{}`, so it is updated stop-first, not start-first; mount the volume read-only to \
-                 start first",
+                "service `{}` {writes} volume `{}`, so it is updated stop-first, not start-first; {remedy} to start first",
                 spec.name,
                 volume.name.escape_debug()
             ));

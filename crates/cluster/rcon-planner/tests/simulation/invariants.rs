@@ -33,6 +33,8 @@ pub const RUNS_ONCE: &str = "a one-shot that has completed does not run again wh
 pub const BESIDE_PRIMARY: &str = "without faults, a sidecar runs beside a running task of its primary";
 pub const STOP_FIRST: &str = "stop-first waits for the end of the old container, unless that is on another node which was down";
 pub const SCHEDULED_RUN: &str = "only a forced update ends a task of a scheduled run, and none repeats its work";
+pub const OUTLASTS_OUTAGE: &str = "a running task is not given up because the node of its data is down";
+pub const OUTLASTS_DRAIN: &str = "a drain stops no task whose data is on the drained node";
 pub const ADVICE: &str = "the commands in the message of a pending task work";
 pub const CONVERGENCE: &str = "without faults, every service converges";
 
@@ -114,6 +116,7 @@ impl Checker {
         self.displacing.retain(|id| state.task(*id).is_some_and(|task| is_displacing(log, task)));
         for op in ops {
             check_scheduled_run(before, op)?;
+            check_tied_task(before, op)?;
             match op {
                 Op::CreateTask(task) => self.check_creation(before, state, TaskId::from_slice(&task.id).unwrap())?,
                 Op::AssignTask(assign) => {
@@ -216,6 +219,30 @@ fn check_scheduled_run(before: &State, op: &Op) -> Result<(), Violation> {
         _ => false,
     };
     require(!is_violated, SCHEDULED_RUN, || format!("{op:?}"))
+}
+
+/// Judges a task that nothing else would stop: it is current and alone in its slot, and has the right copies of its named volumes. After a
+/// restore only the planner knows which those are.
+fn check_tied_task(before: &State, op: &Op) -> Result<(), Violation> {
+    let Op::SetDesiredState(set) = op else { return Ok(()) };
+    let stopped = before.task(TaskId::from_slice(&set.task_id).unwrap()).filter(|_| set.state() == TaskState::Shutdown);
+    let Some(task) = stopped.filter(|task| is_live(task) && task.state() == TaskState::Running) else { return Ok(()) };
+    let (id, node) = (ServiceId::from_slice(&task.service_id).unwrap(), task.node().unwrap());
+    let (template, host) = (before.template_of(task).unwrap(), before.node(node).unwrap());
+    let is_right = |volume: &v1::TaskVolume| {
+        before.volume_claim(&template.service_name, task.slot, &volume.name).is_some_and(|claim| claim.node() == Some(node))
+            && before.volume_copy(&volume.name, node).is_some_and(v1::VolumeCopy::is_mountable)
+    };
+    let is_tied = !task.volumes.is_empty() && task.volumes.len() == spec_of(before, task).named_volumes().count();
+    let has_to_stay = is_tied
+        && task.volumes.iter().all(is_right)
+        && before.epoch() == 1
+        && template.mode() == ServiceMode::Replicated
+        && before.service(id).is_some_and(|service| is_current(before, service, task))
+        && before.tasks_of_slot(id, Slot::of(task)).filter(|(_, other)| is_live(other)).count() == 1
+        && host.labels.get("zone").is_none_or(|zone| zone != "none");
+    require(!has_to_stay || host.state() != NodeState::Down, OUTLASTS_OUTAGE, || format!("{task:?}"))?;
+    require(!has_to_stay || host.availability() != Availability::Drain, OUTLASTS_DRAIN, || format!("{task:?}"))
 }
 
 fn check_known_work(before: &State, state: &State, id: TaskId) -> Result<(), Violation> {

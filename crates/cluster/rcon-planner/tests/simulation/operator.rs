@@ -53,8 +53,8 @@ impl World {
 
     /// Takes one remedy of one message. Only with `faults` may it fail.
     pub fn follow_advice(&mut self, faults: bool) -> Result<(), Violation> {
-        let pending: Vec<TaskId> = self.log.state.pending_tasks().map(|(id, _)| id).collect();
-        let messages = pending_reasons(&self.log.state, &pending);
+        let tasks: Vec<TaskId> = self.log.state.tasks().map(|(id, _)| id).collect();
+        let messages = pending_reasons(&self.log.state, &tasks);
         // The other remedies change reservations, ports and limits, which the invariants take from the workloads.
         let about_volumes = messages
             .values()

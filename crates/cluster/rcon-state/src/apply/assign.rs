@@ -21,7 +21,7 @@ impl Transition {
         let uses_claims = self.state.follows(Rule::Claims);
         let needs_pin = !uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some();
         let pin = self.state.pin(ids.service, task.slot).filter(|_| needs_pin);
-        if task.node().or(pin).is_some_and(|required| required != node) || !self.accepts(node, &template) {
+        if task.node().or(pin).is_some_and(|required| required != node) || !self.accepts(node, &task, &template) {
             return Ok(());
         }
         if self.state.follows(Rule::PlacementCheck) && !self.fits_beside_others(node, &task, &template) {
@@ -68,9 +68,15 @@ impl Transition {
     }
 
     /// Whether a node takes new tasks, and has room for the reservations of this one.
-    fn accepts(&self, id: NodeId, template: &v1::Template) -> bool {
+    ///
+    /// A drained node takes the replacements of slots that cannot leave it. The planner knows which those are, and evicts any other.
+    fn accepts(&self, id: NodeId, task: &v1::Task, template: &v1::Template) -> bool {
         let Some((node, description)) = self.state.node(id).and_then(|node| Some((node, node.description.as_ref()?))) else { return false };
-        let is_active = matches!(node.availability(), v1::Availability::Active | v1::Availability::Unspecified);
+        let is_active = match node.availability() {
+            v1::Availability::Active | v1::Availability::Unspecified => true,
+            v1::Availability::Drain => task.slot > 0 && task.sequence > 1 && self.state.has_failover(),
+            v1::Availability::Pause => false,
+        };
         if node.state() != v1::NodeState::Ready || !is_active || !Rule::needed_by(template).is_known_to(node) {
             return false;
         }

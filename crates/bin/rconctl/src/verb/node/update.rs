@@ -36,7 +36,7 @@ pub struct Args {
     /// Make the node a relay for nodes behind NAT; while no node is chosen, the managers are
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     relay: Option<bool>,
-    /// With --availability drain: wait until no task runs on the node, and the replacements run
+    /// With --availability drain: wait until no task runs on the node, and the replacements run; fail if a task cannot leave
     #[arg(long)]
     wait: bool,
 }
@@ -65,5 +65,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     };
     answer(agent.control().update_node(update)).await?;
     let printed = line(&name)?;
-    if let Some(slots) = slots { Box::pin(drain::wait(agent, name, slots)).await } else { Ok(printed) }
+    if let Some(slots) = slots {
+        return Box::pin(drain::wait(agent, name, slots)).await;
+    }
+    if args.availability == Some(Availability::Drain) {
+        drain::warn_of_staying_tasks(agent, &name).await;
+    }
+    Ok(printed)
 }
