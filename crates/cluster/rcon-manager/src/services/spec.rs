@@ -72,6 +72,7 @@ pub(crate) fn check_runnable(state: &State, spec: &v1::ServiceSpec) -> Result<()
     super::cluster_ports::check_service(state, spec)?;
     let current = state.service_named(&spec.name);
     current.iter().try_for_each(|service| rcon_planner::outdated::check_update(state, service, spec))?;
+    rcon_planner::volumes::standby::check_failover(state, current.and_then(|service| service.spec.as_ref()), spec)?;
     rcon_planner::outdated::check_additions(state, current, spec)
 }
 

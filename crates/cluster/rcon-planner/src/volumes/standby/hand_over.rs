@@ -16,6 +16,11 @@ impl Standbys<'_> {
         }
     }
 
+    /// Whether a drain may try again. Each attempt may stop the slots, so the pause grows from a minute to about four hours.
+    pub(super) fn may_retry(self, record: &v1::Replication) -> bool {
+        record.failure.is_empty() || self.has_lasted(record, GRACE_MS * 4_u64.pow(record.failed_hand_overs.clamp(1, 5) - 1))
+    }
+
     /// Whether the standby has found its checksums right in the current step.
     pub(super) fn is_scrubbed(self, record: &v1::Replication) -> bool {
         self.image(record.id, record.standby()).is_some_and(|image| image.scrubbed_step == record.step && !image.is_damaged)
@@ -48,7 +53,8 @@ impl Standbys<'_> {
     }
 
     pub(super) fn after_hand_over(self, record: &v1::Replication) -> Option<v1::EditVolumes> {
-        let abandon = |why: &str| Some(store(self.abandon(record, why)));
+        let failed_hand_overs = record.failed_hand_overs.saturating_add(self.state.has_failover().into());
+        let abandon = |why: &str| Some(store(v1::Replication { failed_hand_overs, ..self.abandon(record, why) }));
         let last = self.last_snapshot(record).filter(|_| self.is_ready(record.standby()));
         if let Some(why) = self.down_node(record).filter(|_| last.is_none()) {
             return abandon(&why);

@@ -264,6 +264,7 @@ impl Standbys<'_> {
         let state = self.state;
         let mut record = with_nodes(self.enter(old, ReplicationPhase::Promoting), Some(node), standby);
         (record.term, record.promoted) = (self.next_term(old), Some(v1::ReplicaSnapshot { sealed_step: None, ..snapshot.clone() }));
+        record.failed_hand_overs = 0;
         record.awaits_lease |= old.arming() == v1::Arming::Armed && standby.is_none();
         record.volumes.retain(|name| snapshot.volumes.contains(name));
         let (copies, mut edit) = (self.copies(old), v1::EditVolumes::default());

@@ -106,7 +106,7 @@ impl Standbys<'_> {
             && !record.awaits_scrub
             && record.settings.unwrap_or_default().failover() != Failover::Manual
             && self.claims_left_behind(record).is_empty()
-            && (record.failure.is_empty() || self.has_lasted(record, GRACE_MS))
+            && self.may_retry(record)
             && self.recovery_point(record).is_some_and(|point| !point.incomplete)
             && self.check_destination(record, standby?).is_ok();
         must_leave.then(|| self.begin_hand_over(record))
