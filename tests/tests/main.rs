@@ -31,6 +31,7 @@ mod docker_api;
 mod docker_scripts;
 mod doctor;
 mod encryption;
+mod failover;
 mod features;
 mod files;
 mod firewalls;

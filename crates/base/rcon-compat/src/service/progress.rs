@@ -40,7 +40,7 @@ pub fn problem_text(problem: &v1::TaskProblem) -> String {
 #[must_use]
 pub fn problems(tasks: &[v1::TaskView]) -> Vec<v1::TaskProblem> {
     slots(tasks)
-        .filter(|slot| !slot[0].task.as_ref().is_some_and(is_well))
+        .filter(|slot| !slot[0].task.as_ref().is_some_and(is_well) || slot[0].awaits_its_node())
         .filter_map(|slot| slot.iter().take(2).find_map(problem))
         .collect()
 }
@@ -49,7 +49,7 @@ pub fn problems(tasks: &[v1::TaskView]) -> Vec<v1::TaskProblem> {
 #[must_use]
 pub fn problem(view: &v1::TaskView) -> Option<v1::TaskProblem> {
     let task = view.task.as_ref().filter(|task| !task.has_unfinished_requests())?;
-    let status = task.status.as_ref().filter(|status| view.current && !status.error.is_empty())?;
+    let status = task.status.as_ref().filter(|status| (view.current || view.awaits_its_node()) && !status.error.is_empty())?;
     Some(v1::TaskProblem { task: printable(&view.name), error: printable(&status.error), hint: printable(&status.hint) })
 }
 

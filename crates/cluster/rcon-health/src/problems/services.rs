@@ -39,7 +39,20 @@ pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
         let found = [update(service, has_failed_stack), of_replicas, closed_port(cluster, service, tasks, &down)];
         found.map(|problem| problem.map(|problem| Problem { service: Some(service.name.clone()), ..problem }))
     };
-    cluster.services.iter().flat_map(of_service).flatten().collect()
+    cluster.services.iter().flat_map(of_service).flatten().chain(unfinished_drains(cluster)).collect()
+}
+
+/// The drained nodes that keep tasks, because their data is there.
+fn unfinished_drains(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    cluster.nodes.iter().filter(|node| node.availability == "drain" && !node.down).filter_map(move |node| {
+        let staying = cluster.tasks.iter().filter(|task| task.node == node.id && task.state != "pending" && !task.waits_for_volume);
+        let staying: Vec<_> = staying.filter_map(|task| Some((&task.name, task.pending.as_ref()?))).collect();
+        let (name, why) = staying.iter().min_by_key(|(_, why)| why.remedy.is_empty())?;
+        let others = if staying.len() > 1 { format!(" (and {} more)", staying.len() - 1) } else { String::new() };
+        let (title, detail) = (format!("The drain of node {} is unfinished", node.name), format!("{name}{others}: {}", why.summary));
+        let remedy = or(&why.remedy, format!("`rconctl node ps {}` shows its tasks.", node.name));
+        Some(Problem::new(Kind::Node, Warning, title, detail, remedy).on(&[node]))
+    })
 }
 
 /// A task that does not listen on a published port. The port of a route is that route's problem.
@@ -93,7 +106,7 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
 
     // Another node does not help a service whose tasks crash.
     let is_crashing = !loops.is_empty() || service.exhausted > 0;
-    if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty() && !is_crashing) {
+    if let Some(task) = wanted().find(|task| (task.state == "pending" || task.waits_for_volume) && !task.error.is_empty() && !is_crashing) {
         let (reason, remedy) = pending::explain(cluster, service, task);
         let follows_node_loss = has_lost_only_slots_of_down_nodes(cluster, service, tasks, down) || has_lost_its_nodes(service, down);
         return Some(Problem {

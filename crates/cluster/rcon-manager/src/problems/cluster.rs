@@ -106,6 +106,7 @@ fn unsettled_tasks(state: &State, service: ServiceId) -> Vec<(TaskId, v1::TaskVi
         }
         v1::TaskState::Running => {
             !views::is_suspect(task)
+                && !views::is_on_drained_node(state, task)
                 && task.node().and_then(|node| state.node(node)).is_some_and(|node| node.state() != v1::NodeState::Down)
         }
         v1::TaskState::Complete => has_no_crashes(task),

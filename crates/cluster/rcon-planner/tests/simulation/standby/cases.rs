@@ -76,6 +76,20 @@ fn a_silent_primary_is_replaced_only_with_a_confirmation_and_its_copy_is_kept() 
 }
 
 #[test]
+fn the_task_after_a_promotion_has_no_restart_delay() {
+    let mut world = World::new(0, database(true).restart(|policy| policy.delay_ms = Some(3_600_000)));
+    world.expect(&[1], (1, 2));
+    // The restart finds no node, so it is the task that runs on the standby.
+    world.set_availability(1, Availability::Pause);
+    world.power_off(1);
+    world.heal(1);
+    world.expect(&[], (1, 2));
+    world.promote(Default::default()).unwrap();
+    (0..80).try_for_each(|_| world.step(false)).unwrap();
+    assert_eq!(world.writers(), [2], "{}", world.describe());
+}
+
+#[test]
 fn a_drain_swaps_the_primary_and_the_standby() {
     let mut world = World::running(true);
     world.log.edit_node(1, |node| node.set_availability(Availability::Drain));

@@ -163,7 +163,7 @@ impl World {
     }
 
     pub fn pending_reason(&self) -> String {
-        let pending: Vec<_> = self.log.state.pending_tasks().map(|(id, _)| id).collect();
+        let pending: Vec<_> = self.log.state.tasks().map(|(id, _)| id).collect();
         rcon_planner::pending_reasons(&self.log.state, &pending).into_values().collect()
     }
 
