@@ -64,6 +64,43 @@ struct Children {
     padding: [u8; 7],
 }
 
+/// `struct btrfs_ioctl_get_subvol_info_args`. The numbers are those of transactions.
+#[repr(C)]
+#[derive(Default)]
+pub(crate) struct Subvolume {
+    id: u64,
+    name: [u64; 32],
+    place: [u64; 2],
+    /// The last committed one that has changed its tree.
+    pub(crate) generation: u64,
+    flags: u64,
+    uuid: [u8; 16],
+    /// Zeros unless it was made as a snapshot of another subvolume.
+    pub(crate) parent_uuid: [u8; 16],
+    received_uuid: [u8; 16],
+    /// The last one that has changed an inode, committed or not. A snapshot inherits it.
+    pub(crate) changed: u64,
+    pub(crate) created: u64,
+    unused: [u64; 18],
+}
+
+/// `struct btrfs_ioctl_scrub_args`.
+#[repr(C)]
+struct Scrub {
+    device: u64,
+    range: [u64; 2],
+    flags: u64,
+    amounts: [u64; 4],
+    /// Of reads, of checksums and of the headers of tree nodes.
+    errors: [u64; 3],
+    other_counters: [u64; 6],
+    last_physical: u64,
+    unused: [u64; 110],
+}
+
+const _: () = assert!(size_of::<Subvolume>() == 504 && size_of::<Scrub>() == 1024);
+
+const SCRUB_READ_ONLY: u64 = 1;
 const READ_ONLY: u64 = 2;
 const ENABLE: u64 = 1;
 const LIMIT_REFERENCED: u64 = 1;
@@ -76,6 +113,8 @@ const SYNC: libc::c_ulong = nix::request_code_none!(0x94, 8);
 const SUBVOLUME_FLAGS: libc::c_ulong = nix::request_code_read!(0x94, 25, size_of::<u64>());
 const SUBVOLUME_SET_FLAGS: libc::c_ulong = nix::request_code_write!(0x94, 26, size_of::<u64>());
 const SUBVOLUME_CHILDREN: libc::c_ulong = nix::request_code_readwrite!(0x94, 61, size_of::<Children>());
+const SUBVOLUME_INFO: libc::c_ulong = nix::request_code_read!(0x94, 60, size_of::<Subvolume>());
+const SCRUB: libc::c_ulong = nix::request_code_readwrite!(0x94, 27, size_of::<Scrub>());
 const QUOTA_CONTROL: libc::c_ulong = nix::request_code_readwrite!(0x94, 40, size_of::<QuotaControl>());
 const QUOTA_RESCAN_WAIT: libc::c_ulong = nix::request_code_none!(0x94, 46);
 const QUOTA_LIMIT: libc::c_ulong = nix::request_code_read!(0x94, 43, size_of::<QuotaLimit>());
@@ -113,6 +152,31 @@ pub(crate) fn has_nested(subvolume: &Path) -> io::Result<bool> {
     match call(&File::open(subvolume)?, SUBVOLUME_CHILDREN, &mut children) {
         Err(error) if error.raw_os_error() == Some(libc::EOVERFLOW) => Ok(true),
         other => other.map(|()| children.count > 0),
+    }
+}
+
+pub(crate) fn subvolume(path: &Path) -> io::Result<Subvolume> {
+    let mut found = Subvolume::default();
+    call(&File::open(path)?, SUBVOLUME_INFO, &mut found)?;
+    Ok(found)
+}
+
+/// Reads the chunks that overlap a range of a file system's only device. Returns how far it has read, or none if a block is bad.
+pub(crate) fn scrub(directory: &File, start: u64, end: u64) -> io::Result<Option<u64>> {
+    let mut scrub = Scrub {
+        device: 1,
+        range: [start, end],
+        flags: SCRUB_READ_ONLY,
+        amounts: [0; 4],
+        errors: [0; 3],
+        other_counters: [0; 6],
+        last_physical: 0,
+        unused: [0; 110],
+    };
+    match call(directory, SCRUB, &mut scrub) {
+        // The trees that list the blocks cannot be read.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EUCLEAN)) => Ok(None),
+        other => other.map(|()| (scrub.errors == [0; 3]).then_some(scrub.last_physical.max(end))),
     }
 }
 

@@ -106,5 +106,17 @@ pub(crate) const REPLICA_DROP_PERCENT: u64 = 90;
 pub(crate) const REPLICA_STEP_BYTES: u64 = 16 << 20;
 /// Images leave a tenth of the host's disk free, but no more than this.
 pub(crate) const REPLICA_HOST_MARGIN_BYTES: u64 = 2 << 30;
+/// How long mounting it must have failed before it counts as broken.
+pub(crate) const REPLICA_BROKEN: Duration = Duration::from_secs(10);
+/// How long a container waits for it to be mounted again.
+pub(crate) const REPLICA_REMOUNT_WAIT: Duration = Duration::from_secs(5);
+/// How long a new image is filled with zeros, while tasks wait for it.
+pub(crate) const REPLICA_ZEROING: Duration = Duration::from_secs(5);
+/// The same for the space by which it grows.
+pub(crate) const REPLICA_GROWTH_ZEROING: Duration = Duration::from_secs(1);
+/// How much of it is scrubbed by one call, which cannot be interrupted. It is the largest chunk of btrfs on one device.
+pub(crate) const REPLICA_SCRUB_BYTES: u64 = 1 << 30;
+/// A scrub that is not urgent pauses for so many times as long as it has read.
+pub(crate) const REPLICA_SCRUB_PAUSE: u32 = 4;
 /// How long the stream of a snapshot may make no progress.
 pub(crate) const REPLICA_STALL: Duration = Duration::from_secs(600);

@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, Write},
     mem::MaybeUninit,
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -22,6 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::support::{Host, request, within};
 
 const ID: u64 = 7;
+const STEP: (u64, u64) = (1, 4);
 const SIZE: u64 = 256 << 20;
 const IMAGE: &str = "replicas/0000000000000007";
 
@@ -65,8 +66,9 @@ impl Node {
     }
 
     async fn stream_for(&self, standby: &Self, seal: bool) -> Result<(ReplicaSnapshot, Vec<Bytes>), EngineError> {
-        let snapshot = self.engine.snapshot_replica(ID, standby.info().snapshots, seal).await?;
-        let (mut stream, mut pieces) = (self.engine.send_snapshot(ID, snapshot.clone(), standby.info().snapshots), Vec::new());
+        let offered = if standby.info().is_damaged { Vec::new() } else { standby.info().snapshots };
+        let snapshot = self.engine.snapshot_replica(ID, offered.clone(), seal.then_some(STEP)).await?;
+        let (mut stream, mut pieces) = (self.engine.send_snapshot(ID, snapshot.clone(), offered), Vec::new());
         while let Some(piece) = stream.recv().await {
             pieces.push(piece?);
         }
@@ -137,6 +139,16 @@ impl Node {
         let block = vec![1; 1 << 20];
         (0..mebibytes).for_each(|_| file.write_all(&block).unwrap());
         file.sync_all().unwrap();
+    }
+
+    /// Overwrites the blocks of the image that are full of this byte.
+    fn damage(&self, byte: u8) {
+        let path = self.path(IMAGE).with_extension("img");
+        let (bytes, image) = (fs::read(&path).unwrap(), File::options().write(true).open(&path).unwrap());
+        for (index, _) in bytes.chunks(4096).enumerate().filter(|(_, block)| **block == [byte; 4096]) {
+            image.write_all_at(&[0; 4096], index as u64 * 4096).unwrap();
+        }
+        image.sync_all().unwrap();
     }
 
     fn fill_disk(&self) {
@@ -227,7 +239,7 @@ async fn a_standby_refuses_an_earlier_term_after_a_reboot_and_a_primary_does_not
     assert!(primary.send_to(&standby, false).await.is_err() && standby.set_term(1).await.is_err());
     assert_eq!((standby.subvolumes(), standby.promoted_rows().await.as_str()), (1, "one"));
     let later = ReplicaSnapshot { number: 9, ..primary.info().snapshots.remove(0) };
-    assert!(primary.engine.snapshot_replica(ID, vec![later], false).await.is_err());
+    assert!(primary.engine.snapshot_replica(ID, vec![later], None).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -247,7 +259,7 @@ async fn containers_start_only_with_the_image_mounted_and_block_conversions_whil
     node.convert(&["data"]).await.unwrap();
     let id = node.container("writer", "data:/bin", "echo run >>/bin/rows; sleep 1000").await;
     let node = node.restart("umount --no-mtab volumes/data/_data $IMAGE; mv $IMAGE.img away; touch $IMAGE.img").await;
-    assert_eq!(node.engine.volume_content("data").await.unwrap(), Some(VolumeContent::Lost));
+    assert_eq!(node.engine.volume_content("data").await.unwrap(), Some(VolumeContent::InUse), "the image may still have the files");
     let refused = node.engine.start(id, node.host.namespace(), NetworkFiles::default()).await.unwrap_err();
     assert!(refused.failure().to_string().contains("is not mounted"), "{refused:?}");
     assert!(node.info().mount_error.is_some() && node.engine.discard_replica(ID).await.is_err());
@@ -259,7 +271,7 @@ async fn containers_start_only_with_the_image_mounted_and_block_conversions_whil
     let node = node.restart("umount --no-mtab -l volumes/data/_data $IMAGE").await;
     assert_eq!(shell(&node.path(""), "losetup -j $IMAGE.img").lines().count(), 1);
     assert!(matches!(node.engine.revert_volumes(ID).await, Err(EngineError::VolumeInUse { .. })));
-    assert!(matches!(node.engine.snapshot_replica(ID, Vec::new(), true).await, Err(EngineError::VolumeInUse { .. })));
+    assert!(matches!(node.engine.snapshot_replica(ID, Vec::new(), Some(STEP)).await, Err(EngineError::VolumeInUse { .. })));
     within(node.engine.remove(id, true, false)).await.unwrap();
     assert!(node.engine.remove_volume("data", false, Some(0)).await.is_err());
     assert_eq!(node.rows(), "run\n");
@@ -432,7 +444,7 @@ async fn a_volume_with_a_mount_inside_it_is_not_converted() {
 async fn on_a_full_disk_snapshots_give_way_to_writes_and_conversions_change_nothing() {
     let Some((primary, standby)) = Node::pair().await else { return };
     primary.fill("large", 120);
-    primary.engine.snapshot_replica(ID, Vec::new(), false).await.unwrap();
+    primary.engine.snapshot_replica(ID, Vec::new(), None).await.unwrap();
     primary.fill_disk();
     assert!(primary.engine.create_replica(ID + 1, SIZE).await.unwrap_err().is_disk_full());
     assert!(primary.engine.revert_volumes(ID).await.unwrap_err().is_disk_full());
@@ -460,4 +472,90 @@ async fn the_holes_of_a_rewritten_sparse_file_do_not_fill_the_standby() {
     assert!(length < 1 << 20, "{length}");
     assert_eq!(standby.promoted_rows().await, "one");
     assert_eq!(shell(&standby.data(), "head -c 1 disk; tail -c 4 disk"), "\0new\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_owner_keeps_the_setuid_and_setgid_bits_and_the_capabilities_of_a_file() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    let capability = [[1_u8, 0, 0, 2, 0, 32].as_slice(), [0_u8; 14].as_slice()].concat();
+    shell(&primary.data(), "touch user group both plain; mkfifo pipe; mkdir a; mv user group both plain pipe a");
+    for (owner, from, to) in [(1, "a", "b"), (2, "b", "c")] {
+        let modes = "chmod 4755 user pipe; chmod 2755 group; chmod 6755 both";
+        shell(&primary.data(), &format!("mv {from} {to}; cd {to}; chown {owner}:{owner} *; {modes}"));
+        let path = primary.data().join(to).join("plain");
+        rustix::fs::setxattr(&path, "security.capability", &capability, rustix::fs::XattrFlags::empty()).unwrap();
+        primary.send_to(&standby, false).await.unwrap();
+    }
+    standby.promoted_rows().await;
+    let listing = |node: &Node| shell(&node.data(), "stat -c '%n %a %u %g %y' c/*");
+    assert_eq!(listing(&standby), listing(&primary));
+    let mut found = [0_u8; 20];
+    rustix::fs::getxattr(standby.data().join("c/plain"), "security.capability", &mut found[..]).unwrap();
+    assert_eq!(found.as_slice(), capability.as_slice());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_is_unchanged_until_a_write_even_if_that_is_not_synced() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    let file = File::options().write(true).open(primary.data().join("rows")).unwrap();
+    for _ in 0..3 {
+        let last = primary.info().snapshots.pop().unwrap();
+        primary.rows();
+        assert!(primary.engine.replica_unchanged_at(ID, last.clone()).await.unwrap() >= Some(last.taken_ms));
+        file.write_all_at(b"two", 0).unwrap();
+        assert_eq!(primary.engine.replica_unchanged_at(ID, last).await.unwrap(), None);
+        primary.send_to(&standby, false).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seal_makes_one_marked_snapshot_for_each_step() {
+    let Some((primary, _standby)) = Node::pair().await else { return };
+    let mut taken = Vec::new();
+    for step in [Some(STEP), Some(STEP), None, Some((1, 9))] {
+        let snapshot = primary.engine.snapshot_replica(ID, Vec::new(), step).await.unwrap();
+        taken.push((snapshot.number, snapshot.sealed_step));
+    }
+    assert_eq!(taken, [(2, Some(STEP)), (2, Some(STEP)), (2, Some(STEP)), (3, Some((1, 9)))]);
+    let format = shell(&primary.path(""), "btrfs inspect-internal dump-super $IMAGE.img | grep -E '^(sector|node)size' | tr -dc '0-9\\n'");
+    assert_eq!(format, "4096\n8192\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_block_is_found_and_repaired_by_a_full_snapshot_and_then_by_a_new_image() {
+    let Some((primary, standby)) = Node::pair().await else { return };
+    primary.write(&"x".repeat(8192));
+    primary.send_to(&standby, false).await.unwrap();
+    assert!(standby.engine.scrub_replica(ID, true).await.unwrap() && standby.info().scrubbed.is_some());
+    let (increment, pieces) = primary.stream_for(&standby, false).await.unwrap();
+    standby.damage(b'x');
+    assert!(!standby.engine.scrub_replica(ID, false).await.unwrap());
+    standby.receive(&increment, &pieces, true).await.unwrap();
+    let standby = standby.restart("true").await;
+    assert!(standby.info().is_damaged && standby.subvolumes() == 1, "an increment repairs nothing, and the snapshot is kept");
+    primary.send_to(&standby, false).await.unwrap();
+    assert!(standby.engine.scrub_replica(ID, true).await.unwrap());
+
+    for is_repaired in [true, false] {
+        standby.damage(b'x');
+        assert!(!standby.engine.scrub_replica(ID, true).await.unwrap());
+        assert_eq!(primary.send_to(&standby, false).await.is_ok(), is_repaired);
+    }
+    assert_eq!(shell(&standby.path("replicas"), "ls"), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_image_is_mounted_again_and_its_volume_is_never_lost() {
+    let Some(node) = Node::plain().await else { return };
+    node.convert(&["data"]).await.unwrap();
+    shell(&node.path(""), "chattr +i $IMAGE.img; (echo two >volumes/data/_data/late; btrfs filesystem sync $IMAGE) || true");
+    eventually("the image is unmounted", || node.info().is_read_only && !node.path(IMAGE).join("live").exists()).await;
+    let content = node.engine.volume_content("data").await.unwrap();
+    shell(&node.path(""), "chattr -i $IMAGE.img");
+    assert!(matches!(content, Some(VolumeContent::Data | VolumeContent::InUse)), "{content:?}");
+    let id = node.container("writer", "data:/data", "echo run >/data/probe; sleep 1000").await;
+    node.host.start(&node.engine, id).await;
+    eventually("the container writes", || node.data().join("probe").exists()).await;
+    assert!(!node.info().is_read_only && !node.info().is_broken && node.rows() == "one");
+    within(node.engine.remove(id, true, false)).await.unwrap();
 }

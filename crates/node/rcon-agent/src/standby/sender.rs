@@ -7,7 +7,7 @@ use rcon_proto::v1::{self, standby_piece::Part};
 use rcon_rpc::{Channel, status_to_failure, tonic::Request, v1::standby_client::StandbyClient};
 use rcon_session::replica_orders::ReplicaOrders;
 use rcon_types::{Failure, FailureKind, VolumeName};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +28,8 @@ pub(super) struct Sender<'a> {
     replication: &'a v1::Replication,
     superseded: &'a CancellationToken,
     failed_increments: u32,
+    /// The last snapshot that the standby has got under this order, and what preceded it.
+    last: Option<(ReplicaSnapshot, v1::StandbyHead)>,
 }
 
 impl<'a> Sender<'a> {
@@ -38,27 +40,46 @@ impl<'a> Sender<'a> {
         replication: &'a v1::Replication,
         superseded: &'a CancellationToken,
     ) -> Self {
-        Self { engine, peers, orders, replication, superseded, failed_increments: 0 }
+        Self { engine, peers, orders, replication, superseded, failed_increments: 0, last: None }
     }
 
-    /// Takes a snapshot, and returns when the standby has it on disk. It takes none while the standby does not answer.
+    /// Takes a snapshot, and returns when the standby has it on disk. It takes none while the standby does not answer, and
+    /// without `seal` none while the standby is up to date.
     pub(super) async fn send(&mut self, seal: bool) -> Result<(), Failure> {
         let id = self.replication.id;
         let (client, mut at_standby) = self.cancellable(Box::pin(self.connect())).await?;
-        let snapshot = self.engine.snapshot_replica(id, at_standby.clone(), seal).await?;
+        let begun = Instant::now();
+        if let Some((last, head)) = self.last.clone()
+            && !seal
+            && at_standby.contains(&last)
+            && head == self.head(&last)
+            && let Some(taken_ms) = self.engine.replica_unchanged_at(id, last.clone()).await?
+        {
+            self.acknowledge(&ReplicaSnapshot { taken_ms, ..last }, begun);
+            return Ok(());
+        }
+        let step = seal.then_some(wire::parse_term(self.replication.step));
+        let snapshot = self.engine.snapshot_replica(id, at_standby.clone(), step).await?;
+        let head = self.head(&snapshot);
         if !at_standby.contains(&snapshot) {
             if self.failed_increments >= FAILED_INCREMENTS {
                 self.failed_increments = 0;
                 at_standby.clear();
             }
             let stream = self.engine.send_snapshot(id, snapshot.clone(), at_standby);
-            let sent = self.cancellable(Box::pin(transfer(client, self.head(&snapshot), stream, self.orders))).await;
+            let sent = self.cancellable(Box::pin(transfer(client, head.clone(), stream, self.orders))).await;
             // The kind of `EngineError::SnapshotStream`, on either node.
             self.failed_increments += u32::from(sent.as_ref().is_err_and(|failure| failure.kind == FailureKind::InvalidArgument));
             sent?;
         }
-        self.failed_increments = 0;
+        (self.failed_increments, self.last) = (0, Some((snapshot.clone(), head)));
+        self.acknowledge(&snapshot, begun);
         Ok(self.engine.prune_replica(id, snapshot).await?)
+    }
+
+    /// The note outlasts the order: a standby that lacks the snapshot, or has another term, refuses a lease for it.
+    fn acknowledge(&self, snapshot: &ReplicaSnapshot, equal_at: Instant) {
+        self.orders.note(self.replication.id, |notes| notes.acknowledged = Some((wire::snapshot(snapshot), equal_at)));
     }
 
     async fn cancellable<T>(&self, work: rcon_spawn::BoxFuture<'_, Result<T, Failure>>) -> Result<T, Failure> {

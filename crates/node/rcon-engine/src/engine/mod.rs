@@ -26,6 +26,7 @@ mod pause;
 mod probe;
 mod rename;
 mod replaced_binds;
+mod replica_repair;
 mod replica_upkeep;
 mod replica_volumes;
 mod replicas;

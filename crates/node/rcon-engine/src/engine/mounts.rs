@@ -195,7 +195,9 @@ impl Inner {
                     filled?;
                 }
                 Some(volume) => {
+                    self.await_image(&name).await;
                     let mounted_for = self.turn_at(&volume).await?;
+                    self.volumes.paths.check_image(&name)?;
                     let is_mounted = !mounted_for.is_empty();
                     blocking(move || filling.fill_named(is_mounted)).await?;
                     drop(mounted_for);
@@ -238,6 +240,7 @@ impl Inner {
 
     /// Mounts a volume for somebody, unless it is mounted already.
     pub(super) async fn mount_volume(&self, volume: &Volume, holder: ContainerId) -> Result<(), EngineError> {
+        self.await_image(&volume.record.name).await;
         let mut mounted_for = self.turn_at(volume).await?;
         self.volumes.paths.check_image(&volume.record.name)?;
         if mounted_for.is_empty() {

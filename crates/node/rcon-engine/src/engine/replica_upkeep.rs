@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rcon_types::MutexExt;
+use rcon_types::{MutexExt, VolumeName};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -12,7 +12,7 @@ use crate::{
         replicas::{on, sweep},
     },
     error::EngineError,
-    limits::{REPLICA_CHECK, REPLICA_MOUNT_CHECK},
+    limits::{REPLICA_BROKEN, REPLICA_CHECK, REPLICA_MOUNT_CHECK, REPLICA_REMOUNT_WAIT},
     overlay::release,
     replica::{Contents, Replica, is_mounted},
 };
@@ -23,7 +23,7 @@ impl Inner {
         for replica in self.volumes.replicas.all() {
             let lock = replica.lock().await;
             let contents = Contents::new(replica, lock);
-            if self.mount_replica(&contents).await {
+            if self.mount_replica(&contents, true).await {
                 sweep(&contents).await;
                 let (volumes, names) = (self.volumes.clone(), contents.replica.info().volumes);
                 // The originals of an interrupted conversion. The next start tries again.
@@ -38,8 +38,10 @@ impl Inner {
         self.tasks.spawn(rcon_spawn::boxed(async move {
             let mut checked = Instant::now();
             while inner.stopping.run_until_cancelled(sleep(REPLICA_CHECK)).await.is_some() && inner.volumes.replicas.contains(&replica) {
+                let info = replica.info();
+                let is_urgent = (info.is_read_only || info.mount_error.is_some()) && !info.is_broken;
                 // The init system unmounts the images of a host that shuts down.
-                if checked.elapsed() >= REPLICA_MOUNT_CHECK
+                if (is_urgent || checked.elapsed() >= REPLICA_MOUNT_CHECK)
                     && !inner.host_stopping.is_cancelled()
                     && let Some(lock) = replica.try_lock()
                 {
@@ -51,9 +53,22 @@ impl Inner {
         }));
     }
 
+    /// Waits a little while a volume's image is being mounted again. A mount of the volume would keep a read-only image from that.
+    pub(super) async fn await_image(&self, name: &VolumeName) {
+        let (marks, begun) = (self.volumes.paths.marks(name), Instant::now());
+        while let Some(replica) = marks.replica().and_then(|id| self.volumes.replicas.get(id))
+            && (marks.lacks_image() || replica.image.has_failed())
+            && begun.elapsed() < REPLICA_REMOUNT_WAIT
+        {
+            sleep(REPLICA_CHECK).await;
+        }
+    }
+
     async fn check_space(&self, replica: &Arc<Replica>) {
         let measured = replica.clone();
         let must_prune = blocking(move || {
+            let has_failed = measured.image.has_failed();
+            measured.info.locked().is_read_only |= has_failed;
             let grown = measured.image.grow(measured.info().settings.unwrap_or_default().size_bytes, 0);
             let space = measured.image.space()?;
             let mut info = measured.info.locked();
@@ -78,36 +93,52 @@ impl Inner {
         if exists == Some(false) && self.discard_replica(contents).await.is_ok() {
             return;
         }
+        contents.replica.info.locked().is_read_only |= has_failed;
         let idle = if has_failed { self.lock_idle(&info.volumes).ok() } else { None };
         let must_unmount = idle.is_some();
+        // No inventory sees a volume while its mount goes.
+        let changing = if must_unmount { Some(self.volumes.changing.lock().await) } else { None };
         let is_intact = on(contents, move |contents| {
             if must_unmount {
                 directories.iter().try_for_each(|data| release(data).map(drop))?;
                 contents.replica.image.unmount()?;
+                return Ok(false);
             }
             contents.open().map(|_| directories.iter().all(|data| is_mounted(data)))
         });
-        if !is_intact.await.unwrap_or(false) || info.mount_error.is_some() {
-            self.mount_replica(contents).await;
+        let is_intact = is_intact.await.unwrap_or(false);
+        drop(changing);
+        if !is_intact || info.mount_error.is_some() || info.is_read_only {
+            self.mount_replica(contents, must_unmount || !has_failed).await;
         }
     }
 
-    /// Whether the image and all its volumes are mounted now.
-    async fn mount_replica(&self, contents: &Contents) -> bool {
+    /// Whether the image and all its volumes are mounted now. Without `is_attempt`, containers keep a read-only image mounted.
+    async fn mount_replica(&self, contents: &Contents, is_attempt: bool) -> bool {
         let volumes = self.volumes.clone();
         let opened = on(contents, move |contents| {
-            contents.open().inspect_err(|_| {
+            let opened = if contents.replica.info().is_read_only { contents.try_writing() } else { contents.open().map(drop) };
+            record_attempt(&contents.replica, opened.is_ok(), is_attempt);
+            opened.inspect_err(|_| {
                 let marked = volumes.paths.marked_for(contents.replica.id).unwrap_or_default();
                 contents.replica.info.locked().volumes = marked;
             })
         });
         let mounted = match opened.await {
-            Ok(_) => self.attach_volumes(contents).await,
+            Ok(()) => self.attach_volumes(contents).await,
             Err(error) => Err(error),
         };
         record(&mut contents.replica.info.locked().mount_error, &mounted);
         mounted.is_ok()
     }
+}
+
+fn record_attempt(replica: &Replica, is_writable: bool, is_attempt: bool) {
+    let mut since = replica.failing_since.locked();
+    *since = if is_writable { None } else { since.or(is_attempt.then(std::time::Instant::now)) };
+    let mut info = replica.info.locked();
+    info.is_read_only &= !is_writable;
+    info.is_broken = since.is_some_and(|since| since.elapsed() >= REPLICA_BROKEN);
 }
 
 /// Keeps the error of a periodic check, and logs it when the check begins to fail.

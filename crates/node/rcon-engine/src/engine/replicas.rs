@@ -10,7 +10,7 @@ use rcon_spawn::BoxFuture;
 
 use crate::{
     archive::{ArchiveInput, ArchiveOutput, output},
-    engine::{Engine, Inner, blocking},
+    engine::{Engine, Inner, blocking, replica_repair::record_failed_stream},
     error::EngineError,
     replica::{self, Contents, IncomingSnapshot, Replica, ReplicaInfo, ReplicaSettings, ReplicaSnapshot},
 };
@@ -79,13 +79,19 @@ impl Engine {
 
     /// Takes a snapshot for a standby that has the snapshots `at_standby`. Only the newest of those is kept beside it.
     ///
-    /// With `seal`, the volumes become read-only first. A sealed replica returns its last snapshot again.
+    /// With `seal`, the volumes become read-only first, and the snapshot is marked with that step. A sealed replica returns its last
+    /// snapshot again, unless `seal` is another step.
     ///
     /// # Errors
     /// When the image is nearly full and cannot grow. With `seal`, when a volume is in use, or has nested subvolumes or files beneath its mount.
-    pub async fn snapshot_replica(&self, id: u64, at_standby: Vec<ReplicaSnapshot>, seal: bool) -> Result<ReplicaSnapshot, EngineError> {
+    pub async fn snapshot_replica(
+        &self,
+        id: u64,
+        at_standby: Vec<ReplicaSnapshot>,
+        seal: Option<(u64, u64)>,
+    ) -> Result<ReplicaSnapshot, EngineError> {
         self.with_replica(id, move |inner, contents| async move {
-            let sealed = if seal { contents.replica.info().volumes } else { BTreeSet::new() };
+            let sealed = if seal.is_some() { contents.replica.info().volumes } else { BTreeSet::new() };
             let (_idle, volumes) = (inner.lock_idle(&sealed)?, inner.volumes.clone());
             on(&contents, move |contents| {
                 sealed.iter().try_for_each(|name| volumes.paths.refuse_covered_files(name))?;
@@ -94,6 +100,18 @@ impl Engine {
             .await
         })
         .await
+    }
+
+    /// The current time in ms since 1970, if the volumes are still equal to a snapshot that was taken on this node.
+    ///
+    /// # Errors
+    /// When the image cannot be read or synced.
+    pub async fn replica_unchanged_at(&self, id: u64, snapshot: ReplicaSnapshot) -> Result<Option<u64>, EngineError> {
+        let compare = move |contents: &Contents| {
+            let now_ms = rcon_clock::now_ms();
+            contents.is_unchanged_since(&snapshot).map(|is_unchanged| is_unchanged.then_some(now_ms))
+        };
+        self.with_replica(id, move |_, contents| async move { on(&contents, compare).await }).await
     }
 
     /// Deletes the snapshots of a primary but the one that its standby has.
@@ -124,7 +142,8 @@ impl Engine {
     /// Stores a snapshot in place of the earlier ones. `accepts` is asked under the replica's lock, before and after the stream.
     ///
     /// # Errors
-    /// When it is refused, is of an earlier term, is cut or does not fit. The earlier snapshots are kept then.
+    /// When it is refused, is of an earlier term, is cut or does not fit. The earlier snapshots are kept then. But a replica that is
+    /// broken, or damaged beyond what a full snapshot repairs, is deleted, so that the caller creates it anew.
     pub async fn receive_snapshot(
         &self,
         id: u64,
@@ -132,11 +151,12 @@ impl Engine {
         stream: ArchiveInput,
         accepts: Box<dyn Fn(&ReplicaInfo) -> bool + Send + Sync>,
     ) -> Result<(), EngineError> {
-        self.with_replica(id, |inner, contents| async move {
-            let (term, size_bytes) = (incoming.snapshot.term, incoming.size_bytes);
+        let (term, size_bytes) = (incoming.snapshot.term, incoming.size_bytes);
+        let accepts = move |info: &ReplicaInfo| info.volumes.is_empty() && term >= info.settings.unwrap_or_default().term && accepts(info);
+        Box::pin(self.inner.discard_if_beyond_repair(id, &incoming.snapshot, &accepts)).await?;
+        self.with_replica(id, move |inner, contents| async move {
             let check = || {
-                let info = contents.replica.info();
-                let is_accepted = info.volumes.is_empty() && term >= info.settings.unwrap_or_default().term && accepts(&info);
+                let is_accepted = accepts(&contents.replica.info());
                 if is_accepted { Ok(()) } else { Err(EngineError::replica("this node is not the standby for that snapshot's term")) }
             };
             check()?;
@@ -148,6 +168,10 @@ impl Engine {
                 failed => failed,
             };
             sweep(&contents).await;
+            let is_local = stored.as_ref().is_err_and(|error| matches!(error, EngineError::SnapshotStream(_)) || error.is_disk_full());
+            if stored.is_err() {
+                record_failed_stream(&contents, is_local).await;
+            }
             stored
         })
         .await

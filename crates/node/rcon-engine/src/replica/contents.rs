@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use rcon_disk::{Replace, ignore_missing};
@@ -119,8 +119,12 @@ impl Contents {
     }
 
     /// Takes a snapshot for a standby that has these, and deletes those that are of no use for it.
-    pub(crate) fn take_snapshot(&self, at_standby: &[ReplicaSnapshot], seal: bool) -> Result<ReplicaSnapshot, EngineError> {
-        let (state, live) = (self.state()?, self.live());
+    pub(crate) fn take_snapshot(
+        &self,
+        at_standby: &[ReplicaSnapshot],
+        sealed_step: Option<(u64, u64)>,
+    ) -> Result<ReplicaSnapshot, EngineError> {
+        let (state, live, seal) = (self.state()?, self.live(), sealed_step.is_some());
         if state.volumes.is_empty() {
             return Err(EngineError::replica("the image has no volumes"));
         }
@@ -128,7 +132,7 @@ impl Contents {
         if at_standby.iter().any(|theirs| (theirs.term, theirs.number) > (state.term(), state.last_number)) {
             return Err(EngineError::replica("the standby has a later snapshot than this node has taken"));
         }
-        if let Some(last) = state.snapshots.last().filter(|_| state.sealed) {
+        if let Some(last) = state.snapshots.last().filter(|last| state.sealed && (!seal || last.sealed_step == sealed_step)) {
             return Ok(last.clone());
         }
         self.prune(state.snapshots.iter().rfind(|own| at_standby.contains(own)))?;
@@ -142,14 +146,39 @@ impl Contents {
             self.replica.image.make_room(Space::allows_snapshot)?;
         }
         let (term, number, taken_ms) = (state.term(), state.last_number + 1, rcon_clock::now_ms());
-        let mut snapshot = ReplicaSnapshot { term, number, taken_ms, volumes: state.volumes, incomplete: had_nested };
+        let mut snapshot = ReplicaSnapshot { term, number, taken_ms, volumes: state.volumes, incomplete: had_nested, sealed_step };
         btrfs::read_only_snapshot(&live, &self.snapshot(&snapshot)).map_err(EngineError::io("take a snapshot of", &live))?;
         snapshot.incomplete |= has_nested()?;
+        snapshot.sealed_step = sealed_step.filter(|_| !snapshot.incomplete);
         self.commit(|state| {
             (state.last_number, state.sealed) = (number, seal && !snapshot.incomplete);
             state.snapshots.push(snapshot.clone());
         })?;
         Ok(snapshot)
+    }
+
+    /// Whether nothing was written to the volumes since this node took a snapshot. It writes nothing if so.
+    pub(crate) fn is_unchanged_since(&self, snapshot: &ReplicaSnapshot) -> Result<bool, EngineError> {
+        let (is_kept, live) = (self.state()?.snapshots.contains(snapshot), self.live());
+        let is_same = || -> io::Result<bool> {
+            let (now, then) = (btrfs::subvolume(&live)?, btrfs::subvolume(&self.snapshot(snapshot))?);
+            Ok(now.changed == then.changed && now.generation <= then.created)
+        };
+        // Dirty pages, also those of a mapping, reach the subvolume's tree only with a sync. The first comparison spares a busy volume that.
+        let compare = || -> io::Result<bool> {
+            if !is_kept || !is_same()? {
+                return Ok(false);
+            }
+            rustix::fs::syncfs(fs::File::open(&live)?)?;
+            is_same()
+        };
+        compare().map_err(EngineError::io("look for changes in", &live))
+    }
+
+    /// Has btrfs write to the disk, so that an image whose disk still fails becomes read-only now. A full image passes.
+    pub(crate) fn try_writing(&self) -> Result<(), EngineError> {
+        let _ = self.write(&self.open()?);
+        self.check_writable()
     }
 
     /// Makes the volumes writable.
@@ -178,7 +207,13 @@ impl Contents {
             return Err(EngineError::replica("the stream did not contain the announced snapshot"));
         }
         self.sync()?;
-        self.commit(|state| (state.snapshots, state.labels) = (vec![incoming.snapshot], incoming.labels))
+        self.commit(|state| (state.snapshots, state.labels) = (vec![incoming.snapshot], incoming.labels))?;
+        // Only a full snapshot shares no block with the earlier ones.
+        if self.replica.info().is_damaged && btrfs::subvolume(&path).is_ok_and(|found| found.parent_uuid == [0; 16]) {
+            self.replica.has_tried_repair.store(true, Ordering::Relaxed);
+            self.replica.set_verdict(None);
+        }
+        Ok(())
     }
 
     pub(super) fn snapshots(&self) -> PathBuf {

@@ -6,24 +6,35 @@ use std::{
     os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     sync::Mutex,
+    time::Instant,
 };
 
-use nix::{
-    mount::{MsFlags, mount},
-    unistd::{SysconfVar, sysconf},
-};
+use nix::mount::{MsFlags, mount};
 use rcon_disk::{Replace, ignore_missing, preallocate, sync_directory};
 use rcon_types::MutexExt;
 use rustix::fs::{IFlags, StatVfsMountFlags, ioctl_setflags, statvfs};
 
-use super::{loop_device::LoopDevice, programs, space::Space};
-use crate::{btrfs, error::EngineError, limits::REPLICA_STEP_BYTES, overlay::release};
+use super::{
+    loop_device::LoopDevice,
+    programs,
+    scrub::{DAMAGED, SCRUBBED},
+    space::Space,
+    zeros::write_zeros,
+};
+use crate::{
+    btrfs,
+    error::EngineError,
+    limits::{REPLICA_GROWTH_ZEROING, REPLICA_STEP_BYTES, REPLICA_ZEROING},
+    overlay::release,
+};
 
 /// Discards would punch holes into the file. Without `ssd`, btrfs delays concurrent syncs to batch them.
 const OPTIONS: &str = "nodiscard,ssd";
 /// The smallest tree node that holds every symbolic link and attribute of ext4. btrfs reserves metadata space in nodes, and with the
 /// default size its own reserve takes most of the first chunk.
-const NODE_BYTES: std::ffi::c_long = 8192;
+const NODE_BYTES: &str = "8192";
+/// The only sector size that kernels with any page size mount. Hosts with different ones cannot receive each other's clones of extents.
+const SECTOR_BYTES: &str = "4096";
 
 pub(crate) struct Image {
     pub(crate) file: PathBuf,
@@ -57,17 +68,17 @@ impl Image {
             if bytes > spare {
                 return Err(shortage(bytes - spare));
             }
+            self.remove_verdict()?;
             Replace::file(&self.file).temporary(new.clone()).write_with(&mut |file| {
                 if btrfs::is_btrfs(&new) {
                     // Otherwise each overwrite would need new blocks.
                     ioctl_setflags(&*file, IFlags::NOCOW)?;
                 }
                 extend(file, bytes)?;
-                let page_bytes = sysconf(SysconfVar::PAGE_SIZE)?.unwrap_or(NODE_BYTES);
-                let mut mkfs = programs::command("mkfs.btrfs")?;
-                mkfs.args(["--quiet", "--nodiscard", "--metadata", "single", "--nodesize"]).arg(page_bytes.max(NODE_BYTES).to_string());
-                let made = mkfs.arg(&new).output()?;
-                programs::outcome(made.status, &made.stderr)
+                let begun = Instant::now();
+                write_zeros(file, 0..bytes, || begun.elapsed() < REPLICA_ZEROING);
+                // That feature needs Linux 6.1. It is a default since btrfs-progs 6.19, and older ones may not know it.
+                format(&new, &["--features", "^block-group-tree"]).or_else(|_| format(&new, &[]))
             })?;
             sync_directory(&self.directory.join(".."))
         };
@@ -105,7 +116,18 @@ impl Image {
     pub(super) fn delete(&self) -> Result<(), EngineError> {
         self.unmount()?;
         let deleted = ignore_missing(fs::remove_dir(&self.mount_point)).and_then(|()| ignore_missing(fs::remove_file(&self.file)));
+        let deleted = deleted.and_then(|()| self.remove_verdict());
         deleted.and_then(|()| sync_directory(&self.directory)).map_err(EngineError::io("remove", &self.file))
+    }
+
+    /// Deletes the outcome of the last scrub.
+    pub(super) fn remove_verdict(&self) -> io::Result<()> {
+        [SCRUBBED, DAMAGED].into_iter().try_for_each(|extension| ignore_missing(fs::remove_file(self.file.with_extension(extension))))
+    }
+
+    /// Its root directory, and never the directory beneath the mount.
+    pub(super) fn open_root(&self) -> Result<File, EngineError> {
+        self.with_mount("open the image", |_| File::open(&self.mount_point))
     }
 
     /// Whether btrfs has made it read-only after an error.
@@ -129,6 +151,10 @@ impl Image {
             let possible = space.attainable_size(least_bytes, incoming_bytes, limit).max(length);
             if possible > space.size {
                 extend(&file, possible)?;
+                // btrfs does not use the new part yet. A fast writer needs it at once.
+                let (begun, most_used) = (Instant::now(), space.used + (space.size - space.used) / 8);
+                let has_time = || begun.elapsed() < REPLICA_GROWTH_ZEROING && self.measure(mounted).is_ok_and(|now| now.used <= most_used);
+                write_zeros(&file, length..possible, has_time);
                 mounted.device.resize()?;
                 btrfs::fill_device(&self.mount_point)?;
                 tracing::info!(image = %self.file.display(), bytes = possible, "grew the image of a replicated volume");
@@ -171,6 +197,21 @@ pub(crate) fn bind(source: &Path, data: &Path) -> Result<(), EngineError> {
     let bound = if is_mounted(data) { Ok(()) } else { mount(Some(source), data, none, MsFlags::MS_BIND, none) };
     let bound = bound.and_then(|()| mount(none, data, none, MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_NOATIME, none));
     bound.map_err(|error| EngineError::io("mount", data)(error.into()))
+}
+
+/// Whether the image with this id exists, for the volume in this directory.
+pub(crate) fn has_image(volume_dir: &Path, id: u64) -> bool {
+    volume_dir.ancestors().nth(2).is_some_and(|data_dir| Image::new(&data_dir.join("replicas"), id).file.exists())
+}
+
+fn format(file: &Path, options: &[&str]) -> io::Result<()> {
+    // Before Linux 5.19, a kernel with pages of 16 KiB mounts only sectors of that size.
+    let supported = fs::read_to_string("/sys/fs/btrfs/features/supported_sectorsizes").unwrap_or_default();
+    let (sector, node) = if supported.trim() == "16384" { ("16384", "16384") } else { (SECTOR_BYTES, NODE_BYTES) };
+    let mut mkfs = programs::command("mkfs.btrfs")?;
+    mkfs.args(["--quiet", "--nodiscard", "--metadata", "single", "--sectorsize", sector, "--nodesize", node]);
+    let made = mkfs.args(options).arg(file).output()?;
+    programs::outcome(made.status, &made.stderr)
 }
 
 fn extend(file: &File, bytes: u64) -> io::Result<()> {

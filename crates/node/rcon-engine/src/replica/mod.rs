@@ -3,6 +3,7 @@
 //! | path in `replicas/` | contents |
 //! |---|---|
 //! | `<id>.img` | the image; `<id>.new` until it is formatted |
+//! | `<id>.scrubbed`, `<id>.damaged` | the outcome of the last scrub, at the file's time |
 //! | `<id>/state.json` | [`State`], inside the mounted image |
 //! | `<id>/live/<volume>` | the files of a volume, bound to its `_data`; `live` is one subvolume |
 //! | `<id>/snapshots/` | read-only snapshots of `live`, and the root directory of `btrfs receive` |
@@ -12,15 +13,19 @@
 mod contents;
 mod image;
 mod loop_device;
+mod modes;
 mod programs;
+mod scrub;
 mod space;
 mod state;
 mod table;
 mod transfer;
+mod zeros;
 
 pub(crate) use contents::Contents;
-pub(crate) use image::{bind, is_mounted};
+pub(crate) use image::{bind, has_image, is_mounted};
 pub use programs::replica_support;
+pub(crate) use scrub::scrub;
 pub(crate) use state::State;
 pub use state::{IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot};
 pub(crate) use table::{Replica, Replicas};

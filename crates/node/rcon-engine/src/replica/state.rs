@@ -1,6 +1,9 @@
 //! What is stored in a replica, and what is shown of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::SystemTime,
+};
 
 use rcon_types::VolumeName;
 use serde::{Deserialize, Serialize};
@@ -29,6 +32,9 @@ pub struct ReplicaSnapshot {
     pub volumes: BTreeSet<VolumeName>,
     /// The volumes had nested subvolumes, whose files it lacks.
     pub incomplete: bool,
+    /// The step of the replication in which the volumes were made read-only for it.
+    #[serde(default)]
+    pub sealed_step: Option<(u64, u64)>,
 }
 
 /// What precedes the stream of a snapshot.
@@ -65,6 +71,14 @@ pub struct ReplicaInfo {
     pub space_error: Option<String>,
     /// One of its volumes is mounted for a container, or is being mounted.
     pub in_use: bool,
+    /// btrfs has made the image read-only after an error, and it has not been mounted again.
+    pub is_read_only: bool,
+    /// Mounting it writable has failed for some seconds.
+    pub is_broken: bool,
+    /// It has a bad block, and has not received a full snapshot since.
+    pub is_damaged: bool,
+    /// When a scrub has last found no bad block, unless one was found later.
+    pub scrubbed: Option<SystemTime>,
 }
 
 /// The file `state.json`. Fields without a comment are as in [`ReplicaInfo`].

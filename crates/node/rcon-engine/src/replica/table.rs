@@ -5,6 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, atomic::AtomicBool},
+    time::Instant,
 };
 
 use rcon_types::MutexExt;
@@ -26,6 +27,14 @@ pub(crate) struct Replica {
     pub(crate) info: Mutex<ReplicaInfo>,
     /// The last increment was abandoned for its length.
     pub(super) needs_full_send: AtomicBool,
+    /// A full snapshot has been tried as a repair, and no scrub has succeeded since.
+    pub(crate) has_tried_repair: AtomicBool,
+    /// Since when it could not be mounted writable.
+    pub(crate) failing_since: Mutex<Option<Instant>>,
+    /// When this process has found or created it.
+    pub(super) opened_ms: u64,
+    /// Held during a call of the kernel's scrub, which refuses a second one.
+    pub(super) scrubbing: Mutex<()>,
     lock: Arc<tokio::sync::Mutex<()>>,
     /// Each caller that waits for the lock holds a receiver.
     waiters: watch::Sender<()>,
@@ -44,6 +53,7 @@ impl Replicas {
                 _ => {}
             }
         }
+        all.values().for_each(|replica: &Arc<Replica>| replica.read_verdict());
         Ok(Self { directory, all: Mutex::new(all), changing: Mutex::default() })
     }
 
@@ -91,6 +101,10 @@ impl Replica {
             image,
             info: Mutex::default(),
             needs_full_send: AtomicBool::new(false),
+            has_tried_repair: AtomicBool::new(false),
+            failing_since: Mutex::default(),
+            opened_ms: rcon_clock::now_ms(),
+            scrubbing: Mutex::default(),
             lock: Arc::default(),
             waiters,
             contended,

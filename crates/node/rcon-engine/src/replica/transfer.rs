@@ -5,16 +5,22 @@
 
 use std::{io, process::Stdio, sync::atomic::Ordering};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, Command},
     sync::mpsc,
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{contents::Contents, programs, space::Space, state::ReplicaSnapshot};
+use super::{
+    contents::Contents,
+    modes::{self, COMMAND_HEADER_BYTES, END, OwnerChanges, STREAM_HEADER_BYTES},
+    programs,
+    space::Space,
+    state::ReplicaSnapshot,
+};
 use crate::{
     archive::ArchiveInput,
     error::EngineError,
@@ -40,10 +46,13 @@ pub(crate) async fn send(
     let path = contents.snapshot(snapshot);
     let mut command = btrfs("send")?;
     let (needs_full_send, mut limit) = (&contents.replica.needs_full_send, u64::MAX);
+    let mut owners = OwnerChanges::default();
     if !needs_full_send.swap(false, Ordering::Relaxed)
         && let Some(parent) = parent
     {
         command.arg("-p").arg(contents.snapshot(parent));
+        // An earlier version may have sent the parent without those bits.
+        owners.may_clear_bits = parent.taken_ms < contents.replica.opened_ms;
         let replica = contents.replica.clone();
         let measured = rcon_spawn::blocking(move || replica.image.space()).await;
         let used = measured.map_err(|error| EngineError::replica(error.to_string()))??.used;
@@ -53,19 +62,35 @@ pub(crate) async fn send(
     let mut child = command.arg(&path).stdout(Stdio::piped()).spawn().map_err(EngineError::io("run", "btrfs"))?;
     let output = child.stdout.take();
     let copy = async move {
-        let (mut output, mut length) = (output?, 0);
-        loop {
-            let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-            if output.read_buf(&mut piece).await.ok()? == 0 {
-                return Some(());
+        let (mut output, mut length) = (BufReader::with_capacity(PIECE_BYTES, output?), 0);
+        let (mut waiting, mut header) = (vec![0_u8; STREAM_HEADER_BYTES], [0_u8; COMMAND_HEADER_BYTES]);
+        // If the output ends early, the program says why.
+        let _ = output.read_exact(&mut waiting).await;
+        while output.read_exact(&mut header).await.is_ok() {
+            let bytes = u64::from(u32::from_le_bytes([header[0], header[1], header[2], header[3]]));
+            let kind = u16::from_le_bytes([header[4], header[5]]);
+            owners.follow(kind);
+            length += bytes + COMMAND_HEADER_BYTES as u64;
+            let mut inserted = Some(Vec::new());
+            if kind == END && owners.may_clear_bits {
+                let path = path.clone();
+                inserted = rcon_spawn::blocking(move || modes::restoring_commands(&path).ok()).await.ok()?;
             }
-            length += piece.len() as u64;
-            if length > limit {
+            let Some(inserted) = inserted.filter(|_| length <= limit) else {
                 needs_full_send.store(true, Ordering::Relaxed);
                 return None;
+            };
+            waiting.extend_from_slice(&inserted);
+            waiting.extend_from_slice(&header);
+            (&mut output).take(bytes).read_to_end(&mut waiting).await.ok()?;
+            while waiting.len() >= PIECE_BYTES || (kind == END && !waiting.is_empty()) {
+                let end = waiting.len().min(PIECE_BYTES);
+                let piece = Bytes::copy_from_slice(&waiting[..end]);
+                waiting.drain(..end);
+                timeout(REPLICA_STALL, pieces.send(Ok(piece))).await.ok()?.ok()?;
             }
-            timeout(REPLICA_STALL, pieces.send(Ok(piece.freeze()))).await.ok()?.ok()?;
         }
+        Some(())
     };
     supervise(child, copy, contents, stopping).await
 }
@@ -100,7 +125,7 @@ pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopp
     room.and(received)
 }
 
-fn btrfs(verb: &str) -> Result<Command, EngineError> {
+pub(super) fn btrfs(verb: &str) -> Result<Command, EngineError> {
     let mut command = Command::from(programs::command("btrfs").map_err(EngineError::io("run", "btrfs"))?);
     command.args(["--quiet", verb]).kill_on_drop(true);
     Ok(command)

@@ -8,7 +8,7 @@
 //! | `copy-id` | The id that the cluster has issued for this copy, in hexadecimal; or `imported` from an import until it gets one. |
 //! | `may-be-empty` | Its service empties it, so it is not lost without files. |
 //! | `needs-files` | It has no copy id, as with a global service, but is lost without its files all the same. |
-//! | `replica` | The id of the image that has its files, in hexadecimal. It is lost while that is not mounted at `_data`. |
+//! | `replica` | The id of the image that has its files, in hexadecimal. It is lost if that does not exist. |
 //! | `had-files` | A service's files were seen in it. Holds the mount point of their file system, unless the mark is below that too. |
 
 use std::{fs, io, path::PathBuf};
@@ -21,7 +21,10 @@ use super::{
     directory::{Listing, Location},
     uses,
 };
-use crate::{error::EngineError, replica::is_mounted};
+use crate::{
+    error::EngineError,
+    replica::{has_image, is_mounted},
+};
 
 const UNUSED: &str = "unused";
 const LOST: &str = "lost";
@@ -54,6 +57,10 @@ impl Marks {
     pub(crate) fn content(&self) -> VolumeContent {
         if self.bound.as_ref().is_some_and(Snapshot::is_shared) {
             return VolumeContent::External;
+        }
+        if self.replica().is_some_and(|id| self.lacks_image() && has_image(&self.dir, id)) {
+            // Its files are in the image, which the engine keeps trying to mount.
+            return if self.had_files() { VolumeContent::Data } else { VolumeContent::InUse };
         }
         let Listing { is_gone, is_empty, has_staging, stamp } = self.listing();
         if is_gone || self.missing_mount().is_some() || (has_staging && self.dir.join(PUBLISHING).exists()) {
