@@ -224,6 +224,8 @@ impl Agent {
             let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
             tasks.push(until(&stop, runner.run()));
             tasks.push(wiring.spawn_standby(&operations, &stop));
+            let (engine, images) = (wiring.options.engine.clone(), operations.images.clone());
+            tasks.push(until(&stop, standby::Verifier { engine, ledger: wiring.ledger.clone(), images }.run()));
             tasks.push(until(&stop, wiring.sampler(&operations).announce_conditions()));
             let routes = wiring.local_routes(&operations);
             Ok(Self {

@@ -62,6 +62,16 @@ pub const SOCKET_POLL: (Duration, Duration) = (Duration::from_millis(5), Duratio
 pub const SLOT_POLL: Duration = Duration::from_millis(50);
 /// The first and the longest pause before such an order is tried again.
 pub(crate) const REPLICA_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(4));
+/// The time between two scrubs of a standby.
+pub(crate) const SCRUB_INTERVAL: Duration = Duration::from_hours(24);
+/// How many scrubs in a row fail before that is reported. The first two lead to the two kinds of repair.
+pub(crate) const SCRUB_ATTEMPTS: u32 = 3;
+/// The pause after a scrub that has failed, before and after that is reported.
+pub(crate) const SCRUB_RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(1));
+/// The longest time between two snapshots while a hand-over waits for a scrub, and so for a repair.
+pub(crate) const SCRUB_REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+/// The first and the longest pause before a standby tries again to fetch a container image.
+pub(crate) const STANDBY_IMAGE_RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 /// The pause after a lasting failure of an order that copies much.
 pub(crate) const REPLICA_LONG_RETRY: Duration = Duration::from_secs(30);
 /// How long it may fail before that is reported: a container may still be stopping, or the standby may lack its order.

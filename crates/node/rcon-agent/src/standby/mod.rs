@@ -10,6 +10,9 @@ mod receiver;
 mod reports;
 mod sender;
 mod set_aside;
+mod images;
+mod scrub;
+mod verifier;
 mod wire;
 mod worker;
 
@@ -24,6 +27,7 @@ use rcon_spawn::BoxFuture;
 pub(crate) use self::last_snapshot::LastSnapshots;
 pub(crate) use self::leases::Leases;
 pub(crate) use self::receiver::Receiver;
+pub(crate) use self::verifier::Verifier;
 use self::worker::Worker;
 
 /// Follows the managers' orders, for ever.

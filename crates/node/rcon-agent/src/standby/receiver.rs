@@ -19,7 +19,7 @@ pub(crate) struct Receiver {
 impl Receiver {
     pub(crate) fn snapshots(&self, id: u64, caller: NodeId) -> Result<Vec<v1::ReplicaSnapshot>, Failure> {
         self.admit(id, caller)?;
-        Ok(self.engine.replica(id).unwrap_or_default().snapshots.iter().map(wire::snapshot).collect())
+        Ok(wire::offered_snapshots(&self.engine.replica(id).unwrap_or_default()))
     }
 
     pub(crate) async fn receive(&self, head: v1::StandbyHead, caller: NodeId, upload: Upload) -> Result<(), Failure> {
@@ -34,7 +34,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// The order by which this node is the caller's standby, once it has been carried out.
+    /// The order by which this node is the caller's standby, once it has been carried out. A stream replaces a broken image.
     fn admit(&self, id: u64, caller: NodeId) -> Result<Progress, Failure> {
         let is_for_caller = |entry: &Progress| {
             let primary = entry.order.replication.as_ref().and_then(v1::Replication::primary);
@@ -42,7 +42,7 @@ impl Receiver {
         };
         match self.ledger.replica_orders().get(id).filter(is_for_caller) {
             None => Err(Failure::new(FailureKind::PermissionDenied, "the node has no order to receive this node's snapshots")),
-            Some(entry) if entry.done => Ok(entry),
+            Some(entry) if entry.done || self.engine.replica(id).is_some_and(|info| info.is_broken) => Ok(entry),
             Some(entry) => Err(entry.failure.unwrap_or_else(|| Failure::new(FailureKind::Unavailable, "its image is not ready yet"))),
         }
     }

@@ -32,6 +32,7 @@ impl Worker {
         let (action, superseded) = (progress.order.action(), progress.superseded.clone());
         let replication = progress.order.replication.clone().unwrap_or_default();
         let interval = Duration::from_millis(wire::parse_settings(&replication).interval_ms).max(REPLICA_POLL);
+        let interval = if replication.awaits_scrub { interval.min(crate::limits::SCRUB_REPAIR_INTERVAL) } else { interval };
         let mut sender = Sender::new(&self.engine, &self.peers, self.ledger.replica_orders(), &replication, &superseded);
         let (mut backoff, mut failing_since) = (Backoff::new(REPLICA_RETRY.0, REPLICA_RETRY.1), None);
         if action == ReplicaAction::Promote {
