@@ -77,7 +77,11 @@ impl Transition {
             v1::Availability::Drain => task.slot > 0 && task.sequence > 1 && self.state.has_failover(),
             v1::Availability::Pause => false,
         };
-        if node.state() != v1::NodeState::Ready || !is_active || description.is_shutting_down || !Rule::needed_by(template).is_known_to(node) {
+        if node.state() != v1::NodeState::Ready
+            || !is_active
+            || description.is_shutting_down
+            || !Rule::needed_by(template).is_known_to(node)
+        {
             return false;
         }
         let Some(wanted) = reservations(template) else { return true };

@@ -2,16 +2,16 @@
 //!
 //! The managers decide which node is the primary. The rules by which a node refuses an order are in `rcon_proto::replication`.
 
+mod images;
 mod last_snapshot;
 mod lease_holder;
 mod leases;
 mod read_only;
 mod receiver;
 mod reports;
+mod scrub;
 mod sender;
 mod set_aside;
-mod images;
-mod scrub;
 mod verifier;
 mod wire;
 mod worker;
