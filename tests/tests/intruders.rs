@@ -46,7 +46,7 @@ fn admitted_to(cluster: &Cluster, identity: &Arc<Identity>) -> Vec<&'static str>
 fn recall(cluster: &Cluster, identity: &Arc<Identity>) -> Result<(), Status> {
     on_h2(cluster, async {
         let channel = rcon_rpc::connect(&"10.99.0.12:2377".parse().unwrap(), identity, None).unwrap();
-        RecallClient::new(channel).recall(v1::RecallRequest { address: "10.99.0.1:1".into() }).await.map(drop)
+        RecallClient::new(channel).recall(v1::RecallRequest { address: "10.99.0.1:1".into(), ..Default::default() }).await.map(drop)
     })
 }
 

@@ -71,6 +71,9 @@ impl v1::ServiceMode {
     }
 }
 
+/// The most backends of a service that one node sends clients to.
+pub const MESH_BACKENDS: usize = 32;
+
 impl v1::Node {
     /// Whether it has announced the shutdown of its host, and has not returned since.
     #[must_use]

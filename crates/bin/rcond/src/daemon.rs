@@ -137,9 +137,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     }
     attended.abort();
     supervisor::stopping();
-    if ending == Ending::Daemon {
-        agent.disarm_for_stop().await;
-    }
+    agent.disarm_for_stop(ending == Ending::Host).await;
     // While the session, and this node's manager, still run.
     let _withdrawal = match ending {
         Ending::Host => Some(shutdown::keeping_systemd_waiting("withdrawing tasks", agent.withdraw_tasks()).await),

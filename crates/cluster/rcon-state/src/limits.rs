@@ -74,7 +74,7 @@ pub const MAX_TASK_PORT_NUMBERS: usize = 2_400;
 /// The most pairs of a sticky route and a task in one service. Every node gets their list.
 pub const MAX_SERVICE_TASK_PORTS: usize = 2_048;
 /// The most nodes that an entry of the routing mesh sends one service's clients to.
-pub const MESH_BACKENDS: usize = 32;
+pub const MESH_BACKENDS: usize = rcon_proto::services::MESH_BACKENDS;
 /// The most ports of a service.
 pub const MAX_SERVICE_PORTS: usize = 1_024;
 /// The longest error or hint in a task's status, in bytes.

@@ -66,7 +66,7 @@ impl MeshFilter {
             _ => self.serving_cutoff,
         };
         let counts = if self.has_routes { counts } else { counts.of_ports() };
-        let is_lost = counts.running == 0 || (is_down && counts.serving == 0);
+        let is_lost = counts.running == 0 || (is_down && counts.wanted == 0 && state.has_failover());
         Some(MeshBackend {
             serving,
             generation: counts.digest,

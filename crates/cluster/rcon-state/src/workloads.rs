@@ -47,6 +47,8 @@ pub struct TaskCounts {
     pub active: u32,
     /// Those of them that run.
     pub running: u32,
+    /// Those that run, and are not meant to stop.
+    pub wanted: u32,
     /// Those of them that get traffic.
     pub serving: u32,
     /// Those of them that were withdrawn, and are not released yet.
@@ -63,6 +65,7 @@ impl TaskCounts {
         Self {
             active: task.is_active().into(),
             running: (task.state() == v1::TaskState::Running).into(),
+            wanted: (task.state() == v1::TaskState::Running && !task.is_meant_to_stop()).into(),
             serving: task.is_serving().into(),
             withdrawn: is_withdrawn.into(),
             digest: if task.is_serving() {
@@ -324,6 +327,7 @@ fn replace_share<Key: Ord + Clone>(sums: &mut OrdMap<Key, TaskCounts>, key: Key,
     let after = TaskCounts {
         active: (before.active + new.active).saturating_sub(old.active),
         running: (before.running + new.running).saturating_sub(old.running),
+        wanted: (before.wanted + new.wanted).saturating_sub(old.wanted),
         serving: (before.serving + new.serving).saturating_sub(old.serving),
         withdrawn: (before.withdrawn + new.withdrawn).saturating_sub(old.withdrawn),
         digest: before.digest.wrapping_add(new.digest).wrapping_sub(old.digest),

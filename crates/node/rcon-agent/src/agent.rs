@@ -303,9 +303,9 @@ impl Agent {
         tokio::join!(report, Box::pin(last.send_all()));
     }
 
-    /// Before a stop of the daemon alone: has the volumes with `failover: auto` disarmed, so that their containers keep their network.
-    pub async fn disarm_for_stop(&self) {
-        self.leases.disarm_for_stop().await;
+    /// Before a planned stop: has the volumes with `failover: auto` disarmed, so that their containers keep their network.
+    pub async fn disarm_for_stop(&self, with_host: bool) {
+        self.leases.disarm_for_stop(if with_host { standby::Stopping::Host } else { standby::Stopping::Daemon }).await;
     }
 
     /// Stops the agent; containers, networks, tunnel and names go on.

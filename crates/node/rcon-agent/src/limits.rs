@@ -86,6 +86,8 @@ pub(crate) const SHUTDOWN_ANNOUNCEMENT: Duration = Duration::from_secs(2);
 pub(crate) const SHUTDOWN_REPORTS: Duration = Duration::from_secs(5);
 /// How long it may take to send a last snapshot.
 pub(crate) const LAST_SNAPSHOT: Duration = Duration::from_secs(600);
+/// The same, while the standby has got no snapshot under the current order.
+pub(crate) const FIRST_COPY_PATIENCE: Duration = Duration::from_secs(30);
 /// For how long after its first failure that is tried again.
 pub(crate) const LAST_SNAPSHOT_PATIENCE: Duration = Duration::from_secs(3);
 /// After this time without orders a node reaches no manager. One that is reached answers every two seconds.

@@ -45,6 +45,8 @@ pub struct Notes {
     /// On a primary: the last snapshot that the standby has acknowledged, and the latest moment at which the volumes were equal to it.
     /// Its `taken_ms` is that moment too.
     pub acknowledged: Option<(v1::ReplicaSnapshot, Instant)>,
+    /// On a primary: the standby has answered the last request for a lease, by which it learns that the volumes are unchanged.
+    pub is_heard: bool,
     /// On a standby: the snapshot of the primary's last request for a lease.
     pub confirmed: Option<v1::ReplicaSnapshot>,
 }

@@ -36,6 +36,14 @@ enum Obstacle<'a> {
 pub fn successors(state: &State, leader: NodeId, contact: Contact, now_ms: u64) -> Vec<NodeId> {
     let Some(floating) = of(state).filter(|floating| must_move(state, floating, contact, now_ms)) else { return Vec::new() };
     let mut nodes: Vec<(NodeId, &v1::Node)> = candidates(state, floating).collect();
+    let has_fault = |node: &v1::Node| obstacle(state, floating, node).is_some();
+    // A node whose proxy has a problem still answers on published ports, which is better than a holder that is gone.
+    let stays =
+        |node: &v1::Node| node.state() == NodeState::Ready && matches!(obstacle(state, floating, node), None | Some(Obstacle::Fault(_)));
+    if nodes.iter().any(|(_, node)| !has_fault(node)) || (contact != Contact::Silent && holder(state).is_some_and(|(_, node)| stays(node)))
+    {
+        nodes.retain(|(_, node)| !has_fault(node));
+    }
     if nodes.iter().any(|(_, node)| is_on_link(floating, node)) {
         nodes.retain(|(_, node)| is_on_link(floating, node));
     }
@@ -105,9 +113,16 @@ fn must_move(state: &State, floating: &v1::FloatingAddress, contact: Contact, no
     }
 }
 
-/// The nodes besides the holder that can hold it.
+/// The nodes besides the holder that can hold it, also those whose proxy has a problem.
 fn candidates<'a>(state: &'a State, floating: &'a v1::FloatingAddress) -> impl Iterator<Item = (NodeId, &'a v1::Node)> {
-    state.nodes().filter(move |(_, node)| node.id != floating.holder_id && obstacle(state, floating, node).is_none())
+    let can_hold = move |node: &v1::Node| match obstacle(state, floating, node) {
+        Some(Obstacle::Fault(_)) => {
+            let is_placed = is_on_link(floating, node) || !floating.job.is_empty();
+            node.state() == NodeState::Ready && is_placed && report(floating, node).is_none_or(|report| report.error.is_empty())
+        }
+        other => other.is_none(),
+    };
+    state.nodes().filter(move |(_, node)| node.id != floating.holder_id && can_hold(node))
 }
 
 fn obstacle<'a>(state: &State, floating: &v1::FloatingAddress, node: &'a v1::Node) -> Option<Obstacle<'a>> {

@@ -34,6 +34,7 @@ pub use self::commands::Started;
 use super::{
     commands::is_unavailable,
     listing::node_name,
+    mounts,
     moves::{companions, mounting_template},
 };
 
@@ -125,6 +126,12 @@ impl<'a> Standbys<'a> {
         mounted.filter(|claim| self.claims(record).any(|own| own.slot_name() == claim.slot_name())).collect()
     }
 
+    /// Whether the slot of a claim writes to one of the record's volumes.
+    fn is_writer(self, record: &v1::Replication, claim: &v1::VolumeClaim) -> bool {
+        let volumes = mounting_template(self.state, claim).map(|template| mounts::of_slot(self.state, template, claim.slot, claim.node()));
+        volumes.into_iter().flatten().any(|volume| volume.writable && record.volumes.contains(&volume.name))
+    }
+
     fn next_step(self) -> v1::Term {
         v1::Term { epoch: self.state.epoch(), index: self.state.revision().0 + 1 }
     }
@@ -138,10 +145,19 @@ impl<'a> Standbys<'a> {
     /// The record in a new step.
     fn enter(self, record: &v1::Replication, phase: ReplicationPhase) -> v1::Replication {
         let (step, step_ms) = (Some(self.next_step()), self.now_ms);
-        let (failure, accepts_loss, awaits_scrub) = Default::default();
+        let (failure, accepts_loss, awaits_scrub, is_for_drain) = Default::default();
         let awaits_lease = record.awaits_lease && phase == ReplicationPhase::Promoting;
-        let next =
-            v1::Replication { phase: phase.into(), step, step_ms, failure, accepts_loss, awaits_scrub, awaits_lease, ..record.clone() };
+        let next = v1::Replication {
+            phase: phase.into(),
+            step,
+            step_ms,
+            failure,
+            accepts_loss,
+            awaits_scrub,
+            is_for_drain,
+            awaits_lease,
+            ..record.clone()
+        };
         // Its primary renews a lease only in these phases, and a restore may have undone a disarming.
         let is_leased = matches!(phase, ReplicationPhase::Active | ReplicationPhase::HandingOver);
         if is_leased && !self.state.is_replication_unconfirmed(record) { next } else { disarmed(next) }

@@ -163,7 +163,8 @@ impl Transition {
         if finished || task.is_meant_to_stop() {
             self.services_with_changed_tasks.insert(ids.service);
         }
-        let (before, after) = (old.unwrap_or_default(), TaskCounts::of(&task));
+        let known = |counts: TaskCounts| if self.state.has_failover() { counts } else { TaskCounts { wanted: 0, ..counts } };
+        let (before, after) = (known(old.unwrap_or_default()), known(TaskCounts::of(&task)));
         let is_recounted = before.of_ports() != after.of_ports();
         if is_recounted || task.state() == TaskState::Starting {
             self.update_endpoints(ids.task, &task);

@@ -18,7 +18,9 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{sender::Sender, wire, worker::Worker};
-use crate::limits::{HAND_OVER_RETRY, ISOLATION, LAST_SNAPSHOT, LAST_SNAPSHOT_PATIENCE, REPLICA_LONG_RETRY, REPLICA_RETRY};
+use crate::limits::{
+    FIRST_COPY_PATIENCE, HAND_OVER_RETRY, ISOLATION, LAST_SNAPSHOT, LAST_SNAPSHOT_PATIENCE, REPLICA_LONG_RETRY, REPLICA_RETRY,
+};
 
 /// The images whose standby has asked for the last snapshot.
 #[derive(Default)]
@@ -68,7 +70,9 @@ impl LastSnapshots<'_> {
         let ids: Vec<u64> = self.orders.watch().borrow().iter().filter(|(_, entry)| is_primary(&entry.order)).map(|(id, _)| *id).collect();
         let send = |id: u64| async move {
             self.orders.note(id, |notes| notes.is_leaving = true);
-            let sent = timeout(LAST_SNAPSHOT, async {
+            // A first copy may take hours, and the host's containers have stopped.
+            let is_increment = self.orders.get(id).is_some_and(|entry| entry.has_sent || entry.order.action() == ReplicaAction::HandOver);
+            let sent = timeout(if is_increment { LAST_SNAPSHOT } else { FIRST_COPY_PATIENCE }, async {
                 let sent = self.seal_and_send(id).await;
                 if sent.as_ref().is_err_and(|failure| !matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded)) {
                     // Volumes that cannot be sealed still give an operator's promotion their last writes.
@@ -112,12 +116,23 @@ impl LastSnapshots<'_> {
                     Err(failure) if image().sealed => debug!(?volumes, %failure, "could not send the last snapshot"),
                     Err(failure) => {
                         warn!(?volumes, %failure, "could not hand the volumes over; their tasks run here again");
-                        self.orders.note(id, |notes| notes.is_leaving = false);
+                        self.resume(id).await;
                         return sleep(HAND_OVER_RETRY).await;
                     }
                 }
             }
             sleep(REPLICA_POLL).await;
+        }
+        self.orders.note(id, |notes| notes.is_leaving = false);
+    }
+
+    /// Ends a hand-over that has made no promise, but may have left the volumes read-only.
+    async fn resume(self, id: u64) {
+        let _lock = self.orders.lock(id).await;
+        if self.engine.replica(id).is_some_and(|image| !image.sealed)
+            && let Err(error) = self.engine.unseal_replica(id).await
+        {
+            warn!(error = %error.failure(), "could not make the volumes writable again");
         }
         self.orders.note(id, |notes| notes.is_leaving = false);
     }

@@ -16,7 +16,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::worker::Worker;
+use super::{leases::Stopping, worker::Worker};
 use crate::limits::{FENCE_RETRY, LEASE_CALL, LEASE_POLL};
 
 /// Follows the orders for an image, in any role, until there is none.
@@ -91,6 +91,7 @@ impl Holder<'_> {
             }
             Err(failure) => held.refusal = one_line(failure),
         });
+        self.worker.ledger.replica_orders().note(self.id, |notes| notes.is_heard = answer.is_ok());
         if self.held.borrow().lease.must_hand_over(leases.now_ms()) {
             self.worker.requests.request(self.id);
         }
@@ -116,11 +117,12 @@ impl Holder<'_> {
     /// Apart from the renewals, so that a standby that does not answer cannot delay the request to be disarmed.
     async fn keep_fencing(&self) {
         let (id, leases, orders) = (self.id, &self.worker.leases, self.worker.ledger.replica_orders());
-        let (mut entries, mut renewals, mut stopping) = (orders.watch(), self.held.subscribe(), leases.is_stopping.subscribe());
+        let (mut entries, mut renewals, mut stopping) = (orders.watch(), self.held.subscribe(), leases.stopping.subscribe());
         let mut failure: Option<(Instant, String)> = None;
         loop {
             leases.note_silence(id);
-            let (order, is_stopping) = (self.order(), *stopping.borrow_and_update());
+            let (order, stop) = (self.order(), *stopping.borrow_and_update());
+            let is_stopping = stop == Some(Stopping::Daemon);
             let held = renewals.borrow_and_update().clone();
             failure.take_if(|(since, _)| since.elapsed() >= FENCE_RETRY);
             let is_fenced = Box::pin(self.fence(&order, &held.lease, is_stopping)).await.unwrap_or_else(|error| {
@@ -135,7 +137,13 @@ impl Holder<'_> {
                 let fenced_step = order.replication.as_ref().filter(|_| is_fenced).and_then(|replication| replication.arming_step);
                 Standing { held, obstacle: fault.or_else(|| leases.fences.obstacle(id)), fenced_step }
             });
-            orders.note(id, |notes| write_notes(notes, standing, leases.now_ms()));
+            orders.note(id, |notes| {
+                write_notes(notes, standing, leases.now_ms());
+                // The quorum may go with this node, and then the primary could not be disarmed.
+                if stop.is_some() && is_auto(&order) && order.action() == ReplicaAction::Receive {
+                    "the standby's rcond is stopping".clone_into(&mut notes.disarm_reason);
+                }
+            });
             if order.replication.is_none() {
                 return;
             }

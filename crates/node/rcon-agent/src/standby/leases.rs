@@ -24,7 +24,16 @@ use tokio::{
 use tracing::warn;
 
 use super::wire;
-use crate::limits::LEASE_POLL;
+use crate::limits::{ISOLATION, LEASE_POLL};
+
+/// A planned stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stopping {
+    /// The containers keep running.
+    Daemon,
+    /// A primary stays armed, in case its last snapshot does not arrive.
+    Host,
+}
 
 /// The leases that this node grants and holds.
 pub(crate) struct Leases {
@@ -34,8 +43,8 @@ pub(crate) struct Leases {
     pub(super) fences: Arc<Fences>,
     /// The zero of the monotonic times.
     pub(super) began: Instant,
-    /// Whether the daemon is about to stop without its containers.
-    pub(super) is_stopping: watch::Sender<bool>,
+    /// What is about to stop.
+    pub(super) stopping: watch::Sender<Option<Stopping>>,
     /// Locked from the reading of an order until its grant is recorded, so that a promotion knows of every grant.
     grants: Mutex<BTreeMap<u64, Grants>>,
     /// A copy of the list of members, which can be read while a manager is being asked for a new one.
@@ -44,8 +53,8 @@ pub(crate) struct Leases {
 
 impl Leases {
     pub(crate) fn new(engine: Engine, ledger: Arc<Ledger>, peers: Peers, fences: Arc<Fences>) -> Self {
-        let (began, is_stopping) = (Instant::now(), watch::Sender::new(false));
-        Self { engine, ledger, peers, fences, began, is_stopping, grants: Mutex::default(), members: Mutex::default() }
+        let (began, stopping) = (Instant::now(), watch::Sender::new(None));
+        Self { engine, ledger, peers, fences, began, stopping, grants: Mutex::default(), members: Mutex::default() }
     }
 
     /// Whether the last list of members has this node with this key.
@@ -63,8 +72,10 @@ impl Leases {
             return v1::RenewLeaseResponse { refusal: "the standby has no order for the volume".to_owned(), ..Default::default() };
         };
         let now_ms = self.now_ms();
-        let answer = grants.entry(id).or_insert_with(|| Grants::new(now_ms)).answer(&order, &image, (caller, request), now_ms);
+        let mut answer = grants.entry(id).or_insert_with(|| Grants::new(now_ms)).answer(&order, &image, (caller, request), now_ms);
         drop(grants);
+        // Without a manager, nobody would promote it.
+        answer.wants_last_snapshot &= orders.is_answered_within(ISOLATION);
         let is_primary = order.replication.as_ref().and_then(v1::Replication::primary) == Some(caller);
         if let Some(sent) = request.snapshot.as_ref().filter(|_| is_primary && order.action() == ReplicaAction::Receive) {
             let confirmed = v1::ReplicaSnapshot { term: sent.term, number: sent.number, taken_ms: sent.taken_ms, ..Default::default() };
@@ -74,17 +85,21 @@ impl Leases {
         answer
     }
 
-    /// Has every volume disarmed, and waits for a while until the fences are gone: they would close while the daemon is away.
-    pub(crate) async fn disarm_for_stop(&self) {
-        self.is_stopping.send_replace(true);
+    /// Has the volumes disarmed whose fences would close while this daemon is away, and waits for that for a while.
+    pub(crate) async fn disarm_for_stop(&self, stopping: Stopping) {
+        self.stopping.send_replace(Some(stopping));
         let mut entries = self.ledger.replica_orders().watch();
         let is_pending = |(id, entry): (&u64, &Progress)| match entry.order.fence() {
+            _ if entry.order.action() == ReplicaAction::Receive => {
+                entry.order.replication.as_ref().is_some_and(|replication| replication.arming() != v1::Arming::Disarmed)
+            }
+            _ if stopping == Stopping::Host => false,
             FenceOrder::Enforce => true,
             FenceOrder::Remove => self.fences.may_exist(*id),
             FenceOrder::Keep => false,
         };
         if timeout(DISARM, entries.wait_for(|all| !all.iter().any(is_pending))).await.is_err() {
-            warn!("a volume with `failover: auto` is still armed: its containers lose their network until rcond is back");
+            warn!("a volume with `failover: auto` is still armed: its containers may lose their network until rcond is back");
         }
     }
 

@@ -25,7 +25,7 @@ use rcon_session::replica_orders::Progress;
 use rcon_spawn::BoxFuture;
 
 pub(crate) use self::last_snapshot::LastSnapshots;
-pub(crate) use self::leases::Leases;
+pub(crate) use self::leases::{Leases, Stopping};
 pub(crate) use self::receiver::Receiver;
 pub(crate) use self::verifier::Verifier;
 use self::worker::Worker;

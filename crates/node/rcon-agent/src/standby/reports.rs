@@ -38,7 +38,7 @@ pub(super) async fn run(engine: &Engine, ledger: &Ledger, members: &Members) {
             (fingerprint, has_reported) = (0, false);
             orders.replace(Vec::new());
             orders.set_wanted(false);
-            discard_emptied(engine).await;
+            release_images(engine).await;
         }
         let Some(view) = members.view().filter(|_| !is_outside) else {
             sleep(REPLICA_POLL).await;
@@ -72,9 +72,14 @@ pub(super) async fn run(engine: &Engine, ledger: &Ledger, members: &Members) {
     }
 }
 
-/// Outside a cluster, an image goes with its last volume. That of a standby stays, as it may be the last copy.
-async fn discard_emptied(engine: &Engine) {
+/// Outside a cluster, volumes are writable, and an image goes with its last one. That of a standby stays, as it may be the last copy.
+async fn release_images(engine: &Engine) {
     for (id, info) in engine.replicas() {
+        if info.sealed
+            && let Err(error) = engine.unseal_replica(id).await
+        {
+            debug!(error = %error.failure(), "could not make the volumes of an image writable");
+        }
         if info.emptied
             && let Err(error) = engine.discard_replica(id).await
         {

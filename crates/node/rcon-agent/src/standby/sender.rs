@@ -51,6 +51,7 @@ impl<'a> Sender<'a> {
         let begun = Instant::now();
         if let Some((last, head)) = self.last.clone()
             && !seal
+            && self.orders.notes(id).is_heard
             && at_standby.contains(&last)
             && head == self.head(&last)
             && let Some(taken_ms) = self.engine.replica_unchanged_at(id, last.clone()).await?

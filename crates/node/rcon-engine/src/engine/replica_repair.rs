@@ -37,7 +37,8 @@ impl Inner {
             let mut info = replica.info();
             // A sealed primary sends the same snapshot again, whose name is taken.
             let is_same = info.snapshots.pop_if(|own| *own == *incoming).is_some();
-            (info.is_broken || (info.is_damaged && (is_same || replica.has_tried_repair.load(Ordering::Relaxed)))) && accepts(&info)
+            let is_unreadable = info.is_broken && replica.is_unreadable.load(Ordering::Relaxed);
+            (is_unreadable || (info.is_damaged && (is_same || replica.has_tried_repair.load(Ordering::Relaxed)))) && accepts(&info)
         };
         if !is_due() {
             return Ok(());
@@ -59,7 +60,8 @@ pub(super) async fn record_failed_stream(contents: &Contents, is_local: bool) {
         if replica.info().is_damaged {
             replica.has_tried_repair.fetch_or(is_local || has_failed, Ordering::Relaxed);
         } else if has_failed {
-            replica.set_damaged();
+            // A full disk or one failed write leaves the stored snapshot intact, so a scrub decides.
+            replica.set_verdict(None);
         }
         Ok(())
     };

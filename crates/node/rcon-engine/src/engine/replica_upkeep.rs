@@ -1,6 +1,9 @@
 //! Keeps each replica mounted and gives it space, with or without a cluster.
 
-use std::sync::Arc;
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use rcon_types::{MutexExt, VolumeName};
 use tokio::time::{Instant, sleep};
@@ -118,6 +121,7 @@ impl Inner {
         let volumes = self.volumes.clone();
         let opened = on(contents, move |contents| {
             let opened = if contents.replica.info().is_read_only { contents.try_writing() } else { contents.open().map(drop) };
+            contents.replica.is_unreadable.store(opened.as_ref().is_err_and(is_corruption), Ordering::Relaxed);
             record_attempt(&contents.replica, opened.is_ok(), is_attempt);
             opened.inspect_err(|_| {
                 let marked = volumes.paths.marked_for(contents.replica.id).unwrap_or_default();
@@ -131,6 +135,12 @@ impl Inner {
         record(&mut contents.replica.info.locked().mount_error, &mounted);
         mounted.is_ok()
     }
+}
+
+fn is_corruption(error: &EngineError) -> bool {
+    let EngineError::Io { source, .. } = error else { return false };
+    matches!(source.raw_os_error(), Some(nix::libc::EIO | nix::libc::EUCLEAN | nix::libc::EINVAL))
+        || matches!(source.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
 fn record_attempt(replica: &Replica, is_writable: bool, is_attempt: bool) {

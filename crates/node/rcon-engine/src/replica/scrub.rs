@@ -70,10 +70,6 @@ async fn blocking<T: Send + 'static>(
 
 /// These block.
 impl Replica {
-    pub(crate) fn set_damaged(&self) {
-        self.set_verdict(Some(DAMAGED));
-    }
-
     pub(super) fn read_verdict(&self) {
         let scrubbed = fs::metadata(self.image.file.with_extension(SCRUBBED)).and_then(|found| found.modified()).ok();
         let is_damaged = self.image.file.with_extension(DAMAGED).exists();
@@ -82,7 +78,7 @@ impl Replica {
     }
 
     /// Without a verdict, the next scrub is due.
-    pub(super) fn set_verdict(&self, verdict: Option<&str>) {
+    pub(crate) fn set_verdict(&self, verdict: Option<&str>) {
         let mut info = self.info.locked();
         (info.scrubbed, info.is_damaged) = ((verdict == Some(SCRUBBED)).then(SystemTime::now), verdict == Some(DAMAGED));
         drop(info);

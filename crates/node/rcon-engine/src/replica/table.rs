@@ -29,6 +29,8 @@ pub(crate) struct Replica {
     pub(super) needs_full_send: AtomicBool,
     /// A full snapshot has been tried as a repair, and no scrub has succeeded since.
     pub(crate) has_tried_repair: AtomicBool,
+    /// The last attempt to mount it failed for what is in the image, and not for something that the host lacks.
+    pub(crate) is_unreadable: AtomicBool,
     /// Since when it could not be mounted writable.
     pub(crate) failing_since: Mutex<Option<Instant>>,
     /// When this process has found or created it.
@@ -102,6 +104,7 @@ impl Replica {
             info: Mutex::default(),
             needs_full_send: AtomicBool::new(false),
             has_tried_repair: AtomicBool::new(false),
+            is_unreadable: AtomicBool::new(false),
             failing_since: Mutex::default(),
             opened_ms: rcon_clock::now_ms(),
             scrubbing: Mutex::default(),

@@ -7,10 +7,12 @@ use rcon_state::migrate::is_outdated;
 use rcon_types::NodeId;
 
 use super::{Standbys, store};
-use crate::volumes::{mounts, moves::mounting_template, tasks::is_down};
+use crate::volumes::tasks::is_down;
 
 /// How long a volume stays disarmed after a failover that may have lost writes, so that one fault does not lose them again and again.
 pub(super) const HOLD_DOWN_MS: u64 = 3_600_000;
+/// How long stopped slots wait for a scrub. A larger standby is proven by its daily one, and the old primary keeps the same snapshot.
+const SCRUB_MS: u64 = 20_000;
 /// With fewer managers, the host that fails may take the quorum with it.
 const MANAGERS: usize = 3;
 
@@ -37,7 +39,9 @@ impl<'a> Standbys<'a> {
         let primary = self.image(record.id, record.primary()).filter(|_| self.is_ready(record.primary()));
         let has_returned = primary.is_some_and(|image| image.is_sealed_in(record) && !image.is_leaving);
         match self.last_snapshot(record).filter(|_| self.accepts_last_snapshot(record)) {
-            Some(last) if self.is_scrubbed(record) => Some(self.switch(record, record.standby()?, last, record.primary())),
+            Some(last) if self.is_scrubbed(record) || (!has_returned && self.now_ms.abs_diff(last.taken_ms) >= SCRUB_MS) => {
+                Some(self.switch(record, record.standby()?, last, record.primary()))
+            }
             _ if has_returned => Some(store(self.enter(record, ReplicationPhase::Active))),
             // The step stays, because the primary's promise is for it.
             Some(_) if !record.awaits_scrub => Some(store(v1::Replication { awaits_scrub: true, ..record.clone() })),
@@ -45,10 +49,12 @@ impl<'a> Standbys<'a> {
         }
     }
 
-    /// Only its primary disarms a volume with `auto`: while that is silent, arming is what the record is for.
+    /// A volume with `auto` is disarmed only at the request of a node, and stays armed while its primary is down.
     fn next_arming(self, record: &v1::Replication) -> Option<v1::Replication> {
         let primary = self.image(record.id, record.primary());
-        let must_disarm = !record.settings.unwrap_or_default().is_auto() || primary.is_some_and(|image| !image.disarm_reason.is_empty());
+        let standby = self.image(record.id, record.standby()).filter(|_| self.is_ready(record.primary()));
+        let is_asked = primary.into_iter().chain(standby).any(|image| !image.disarm_reason.is_empty());
+        let must_disarm = is_asked || !record.settings.unwrap_or_default().is_auto();
         let (arming, arming_step) = match record.arming() {
             Arming::Fencing | Arming::Armed if must_disarm => (Arming::Disarmed, None),
             Arming::Disarmed if !must_disarm && primary?.has_lease && !self.is_held_down(record) && self.check_arming(record).is_ok() => {
@@ -69,7 +75,8 @@ impl<'a> Standbys<'a> {
         }
         let point = self.recovery_point(record)?;
         let (time_ms, former_primary_id) = (self.now_ms, record.primary_id.clone());
-        let last_failover = Some(v1::LossyFailover { time_ms, former_primary_id, recovery_point_ms: point.taken_ms, acknowledged: false });
+        let (recovery_point_ms, former_term) = (point.taken_ms, record.term);
+        let last_failover = Some(v1::LossyFailover { time_ms, former_primary_id, recovery_point_ms, acknowledged: false, former_term });
         Some(self.switch(&v1::Replication { last_failover, ..record.clone() }, standby, point, None))
     }
 
@@ -96,12 +103,7 @@ impl<'a> Standbys<'a> {
         self.recovery_point(record).filter(|point| !point.incomplete).ok_or("its standby has no complete snapshot")?;
         self.check_contents(record)?;
         self.check_destination(record, node)?;
-        let writes = |claim: &&v1::VolumeClaim| {
-            let volumes =
-                mounting_template(self.state, claim).map(|template| mounts::of_slot(self.state, template, claim.slot, claim.node()));
-            volumes.into_iter().flatten().any(|volume| volume.writable && record.volumes.contains(&volume.name))
-        };
-        let left = self.claims_left_behind(record).into_iter().find(writes);
+        let left = self.claims_left_behind(record).into_iter().find(|claim| self.is_writer(record, claim));
         left.map_or(Ok(()), |claim| Err(format!("slot {} also needs `{}`, which has no standby", claim.slot_name(), claim.name)))
     }
 
@@ -109,9 +111,9 @@ impl<'a> Standbys<'a> {
     pub(super) fn fence(self, record: &v1::Replication, node: NodeId) -> FenceOrder {
         match record.arming() {
             _ if !self.state.has_failover() => FenceOrder::Keep,
+            _ if record.primary() != Some(node) => FenceOrder::Keep,
             // Nothing is promoted by itself before the nodes have reported again.
             _ if self.state.is_replication_unconfirmed(record) => FenceOrder::Remove,
-            _ if record.primary() != Some(node) => FenceOrder::Keep,
             Arming::Disarmed => FenceOrder::Remove,
             Arming::Fencing | Arming::Armed => FenceOrder::Enforce,
         }
@@ -127,11 +129,15 @@ impl<'a> Standbys<'a> {
 
     /// Whether a node has the copy that an automatic failover replaced, and no longer needs to keep it under its own name.
     pub(super) fn must_set_aside(self, record: &v1::Replication, node: NodeId) -> bool {
-        let is_former = record.last_failover.as_ref().is_some_and(|last| NodeId::from_slice(&last.former_primary_id).ok() == Some(node));
+        // A copy of a later term would take the name of the one that was kept.
+        let is_replaced = |last: &v1::LossyFailover| {
+            NodeId::from_slice(&last.former_primary_id).ok() == Some(node)
+                && self.image(record.id, Some(node)).is_some_and(|image| image.term == last.former_term)
+        };
         let is_obsolete = |name: &String| self.state.volume_copy(name, node).is_none_or(|copy| !copy.is_current());
         let is_idle =
             |image: &v1::ReplicaStatus| !image.in_use && !image.live_volumes.is_empty() && image.live_volumes.iter().all(is_obsolete);
-        is_former
+        record.last_failover.as_ref().is_some_and(is_replaced)
             && self.image(record.id, Some(node)).is_some_and(is_idle)
             && record.phase() == ReplicationPhase::Active
             && !self.lacks_copy(record)

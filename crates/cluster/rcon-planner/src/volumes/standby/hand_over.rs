@@ -4,13 +4,14 @@ use rcon_proto::v1::{self, ReplicaAction, ReplicationPhase};
 use rcon_state::migrate::is_outdated;
 
 use super::{GRACE_MS, Standbys, host, slots::users, store};
+use crate::platform::architecture;
 
 impl Standbys<'_> {
     /// The record at the beginning of a hand-over to its standby.
-    pub(super) fn begin_hand_over(self, record: &v1::Replication) -> v1::Replication {
+    pub(super) fn begin_hand_over(self, record: &v1::Replication, is_for_drain: bool) -> v1::Replication {
         let can_scrub = |node: &v1::Node| self.state.has_failover() && !is_outdated(self.state, node);
         if record.phase() == ReplicationPhase::Active && record.standby().and_then(|node| self.state.node(node)).is_some_and(can_scrub) {
-            v1::Replication { awaits_scrub: true, ..self.enter(record, ReplicationPhase::Active) }
+            v1::Replication { awaits_scrub: true, is_for_drain, ..self.enter(record, ReplicationPhase::Active) }
         } else {
             self.enter(record, ReplicationPhase::HandingOver)
         }
@@ -30,7 +31,9 @@ impl Standbys<'_> {
     pub(super) fn check_contents(self, record: &v1::Replication) -> Result<(), String> {
         let Some(image) = self.image(record.id, record.standby()) else { return Ok(()) };
         let standby = host(self.state, record, record.standby());
-        match image.missing_images.first() {
+        // For another architecture only the registry has the image, and only a task has the login for that.
+        let [own, other] = [record.primary(), record.standby()].map(|node| self.state.node(node?).and_then(architecture));
+        match image.missing_images.first().filter(|_| own == other) {
             _ if image.is_damaged || image.is_broken => Err(format!("its copy on node {standby} is damaged")),
             Some(missing) => Err(format!("node {standby} lacks image `{}`", missing.escape_debug())),
             None => Ok(()),
@@ -42,6 +45,9 @@ impl Standbys<'_> {
         let is_leaving = self.image(record.id, record.primary()).is_some_and(|image| image.is_leaving) && self.is_ready(record.primary());
         if is_leaving || self.last_snapshot(record).is_some() {
             return None;
+        }
+        if record.is_for_drain && !self.is_drained(record.primary()) {
+            return Some(self.enter(record, ReplicationPhase::Active));
         }
         let unfit = self.down_node(record).or_else(|| self.check_destination(record, record.standby()?).err());
         let lasting = match self.check_contents(record) {

@@ -32,9 +32,9 @@ impl Standbys<'_> {
         self.state.replications().filter(|record| record.nodes().any(|other| other == node)).map(order).collect()
     }
 
-    /// Those of the slots that would start after a promotion.
+    /// Those of the writers that would start after a promotion.
     fn container_images(self, record: &v1::Replication) -> Vec<String> {
-        let claims = self.claims(record).filter(|claim| !self.state.is_claim_idle(claim));
+        let claims = self.claims(record).filter(|claim| !self.state.is_claim_idle(claim) && self.is_writer(record, claim));
         let containers = claims.filter_map(|claim| mounting_template(self.state, claim)?.task.as_ref()?.container.as_ref());
         let images: BTreeSet<&String> = containers.map(|container| &container.image).collect();
         images.into_iter().take(MAX_ORDER_IMAGES).cloned().collect()

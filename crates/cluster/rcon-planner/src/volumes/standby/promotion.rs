@@ -83,11 +83,11 @@ impl Standbys<'_> {
         }
         if can_hand_over {
             answer.change.loses_writes = request.accept_loss;
-            let edit = match (request.accept_loss, old.awaits_scrub && record == old) {
+            let edit = match (request.accept_loss, old.awaits_scrub && !old.is_for_drain && record == old) {
                 (true, _) => store(v1::Replication { accepts_loss: true, ..self.enter(&record, ReplicationPhase::HandingOver) }),
                 // A new step would begin the scrub again.
                 (false, true) => v1::EditVolumes::default(),
-                (false, false) => store(self.begin_hand_over(&record)),
+                (false, false) => store(self.begin_hand_over(&record, false)),
             };
             return Ok(Decision { edit, answer });
         }

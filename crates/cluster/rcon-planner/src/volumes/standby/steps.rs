@@ -109,7 +109,7 @@ impl Standbys<'_> {
             && self.may_retry(record)
             && self.recovery_point(record).is_some_and(|point| !point.incomplete)
             && self.check_destination(record, standby?).is_ok();
-        must_leave.then(|| self.begin_hand_over(record))
+        must_leave.then(|| self.begin_hand_over(record, true))
     }
 
     /// Forgets the nodes that have deleted their images, and a record that has none left. A node may still be acting on its last order

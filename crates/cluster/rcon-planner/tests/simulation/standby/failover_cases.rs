@@ -168,3 +168,34 @@ fn auto_is_refused_without_three_managers_and_for_a_task_that_a_fence_would_not_
         assert!(validate(&spec.0).unwrap_err().message.contains("cannot fence"));
     }
 }
+
+#[test]
+fn a_drain_that_is_cancelled_during_the_scrub_stops_nothing() {
+    let mut world = running(Failover::Lossless);
+    world.node(2).has_bad_block = true;
+    world.set_availability(1, Availability::Drain);
+    world.expect_answers(10);
+    assert!(world.record().unwrap().awaits_scrub);
+    world.set_availability(1, Availability::Active);
+    world.node(2).has_bad_block = false;
+    world.expect_answers(80);
+}
+
+#[test]
+fn only_the_copy_that_a_failover_has_replaced_is_set_aside() {
+    let mut world = running(Failover::Auto);
+    world.power_off(1);
+    world.expect(&[2], (2, 3));
+    world.heal(1);
+    world.expect(&[2], (2, 3));
+    for roles in [(2, 1), (1, 2)] {
+        world.promote(v1::PromoteVolumeRequest { node: "h1".into(), is_move: true, ..Default::default() }).unwrap();
+        world.expect(&[roles.0], roles);
+    }
+    world.power_off(1);
+    world.expect(&[], (1, 2));
+    world.promote(v1::PromoteVolumeRequest { host_is_off: true, ..Default::default() }).unwrap();
+    world.heal(1);
+    world.expect(&[2], (2, 3));
+    assert!(world.node(1).set_aside == 1 && world.node(1).host.volumes.contains_key(VOLUME));
+}
