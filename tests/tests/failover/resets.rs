@@ -95,7 +95,26 @@ fn connections_survive_a_partition_but_not_a_reboot() {
         stream.write_all(b"x").unwrap_or_else(|error| panic!("{path}: {error}"));
         eventually(&format!("the connection through the {path} goes on"), || Ok(stream.read_exact(&mut [0])?));
     }
+    // The mesh leads to a node, so its entries see the end of a task only until the next one runs there.
+    cluster.rconctl("h1").line("node update --availability pause h2").unwrap();
     cluster.lab.off("h2").unwrap();
     cluster.lab.on("h2").unwrap();
+    wait_for_resets(connections);
+}
+
+#[test]
+fn after_a_quick_reboot_with_a_new_task_on_the_same_node_the_next_request_fails_at_once() {
+    if !machine_can() {
+        return;
+    }
+    let (cluster, connections) = connected("--reschedule-after 10m");
+    cluster.lab.off("h2").unwrap();
+    cluster.lab.on("h2").unwrap();
+    connect(&cluster.lab.status().unwrap().fabric.netns, "10.99.0.11:8080");
+    for (_, stream) in &connections {
+        let mut stream: &TcpStream = stream;
+        // It fails if the connection has been reset already.
+        _ = stream.write_all(b"x");
+    }
     wait_for_resets(connections);
 }

@@ -46,7 +46,7 @@ pub(crate) const HELPER_LOOK: Duration = Duration::from_millis(250);
 /// How long a relay leaves its port free after a container or service last published it.
 pub(crate) const RELAY_PORT_YIELDED: Duration = Duration::from_secs(600);
 /// The least time between two comparisons of connections with the tasks that are lost.
-pub(crate) const RESET_PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const RESET_PAUSE: Duration = Duration::from_millis(100);
 /// The pause is at least this many times as long as the last comparison took.
 pub(crate) const RESET_PAUSE_FACTOR: u32 = 20;
 /// How long the daemon's stop, or the start of a container that cannot be fenced, waits for the managers to disarm a volume.

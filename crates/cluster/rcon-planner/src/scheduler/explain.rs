@@ -15,7 +15,6 @@ use super::{
     usage::Load,
 };
 use crate::{
-    orchestrator::is_on_down_node,
     outdated,
     pending_detail::{no_node, waiting},
     sidecars::{self, Primaries},
@@ -81,7 +80,7 @@ pub(crate) fn explain_assigned(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
     let tables = OnceCell::new();
     let explain = |id: &TaskId| {
         let task = state.task(*id).filter(|task| task.slot > 0 && task.is_active() && !task.is_meant_to_stop())?;
-        let (template, is_down) = (state.template_of(task)?, is_on_down_node(state, task));
+        let (template, is_down) = (state.template_of(task)?, state.node(task.node()?)?.state() == v1::NodeState::Down);
         let is_drained = state.node(task.node()?)?.availability() == Availability::Drain;
         let is_kept = if is_down { volumes::outlasts_outage(state, task) } else { is_drained && volumes::is_tied(state, task) };
         let may_wait = !is_down && task.desired_state() == TaskState::Ready && volumes::is_sole_writer(state, task);

@@ -17,7 +17,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{sender::Sender, wire, worker::Worker};
+use super::{sender::Sender, wire};
 use crate::limits::{
     FIRST_COPY_PATIENCE, HAND_OVER_RETRY, ISOLATION, LAST_SNAPSHOT, LAST_SNAPSHOT_PATIENCE, REPLICA_LONG_RETRY, REPLICA_RETRY,
 };
@@ -34,9 +34,8 @@ impl Requests {
 }
 
 /// Carries out the requests side by side, for ever.
-pub(super) async fn run(worker: &Worker) {
-    let last = LastSnapshots { engine: &worker.engine, peers: &worker.peers, orders: worker.ledger.replica_orders() };
-    let (mut requested, mut busy, mut running) = (worker.requests.0.subscribe(), BTreeSet::new(), FuturesUnordered::new());
+pub(super) async fn run(last: LastSnapshots<'_>, requests: &Requests) {
+    let (mut requested, mut busy, mut running) = (requests.0.subscribe(), BTreeSet::new(), FuturesUnordered::new());
     loop {
         for &id in requested.borrow_and_update().iter() {
             if busy.insert(id) {
@@ -49,7 +48,7 @@ pub(super) async fn run(worker: &Worker) {
         tokio::select! {
             Some(id) = running.next() => {
                 busy.remove(&id);
-                worker.requests.0.send_if_modified(|ids| ids.remove(&id));
+                requests.0.send_if_modified(|ids| ids.remove(&id));
             }
             _ = requested.changed() => {}
         }

@@ -42,10 +42,11 @@ pub(crate) async fn run(leases: Arc<Leases>, volumes: Volumes, inventory: Volume
         peers,
         inventory,
     };
+    let last = LastSnapshots { engine: &worker.engine, peers: &worker.peers, orders: worker.ledger.replica_orders() };
     tokio::join!(
         Box::pin(reports::run(&worker.engine, &worker.ledger, worker.peers.members())),
         dispatch(&worker),
-        Box::pin(last_snapshot::run(&worker)),
+        Box::pin(last_snapshot::run(last, &worker.requests)),
         Box::pin(read_only::run(&worker.engine, worker.ledger.replica_orders()))
     );
 }

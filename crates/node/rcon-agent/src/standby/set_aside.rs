@@ -5,27 +5,31 @@
 use std::collections::BTreeSet;
 
 use rcon_engine::{Engine, VolumeInfo, VolumeRequest, volume_labels::FAILOVER_OF};
+use rcon_operations::Volumes;
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, VolumeName};
 use tracing::{info, warn};
 
-use super::worker::Worker;
 use crate::limits::SET_ASIDE_MEASUREMENT;
 
 /// Carries out SET_ASIDE for the live volumes of an image.
-pub(super) async fn run(worker: &Worker, replication: &v1::Replication, names: &BTreeSet<VolumeName>) -> Result<(), Failure> {
+pub(super) async fn run(
+    engine: &Engine,
+    volumes: &Volumes,
+    replication: &v1::Replication,
+    names: &BTreeSet<VolumeName>,
+) -> Result<(), Failure> {
     let failover = replication.last_failover.as_ref().ok_or_else(|| refusal("the order names no failover".to_owned()))?;
     for name in names {
         let kept = failover.kept_name(name.as_str());
-        let moved = Box::pin(set_aside(worker, name.as_str(), &kept)).await;
+        let moved = Box::pin(set_aside(engine, volumes, name.as_str(), &kept)).await;
         moved.map_err(|failure| failure.during(format!("could not keep the old copy of volume `{name}` as `{kept}`")))?;
         info!(volume = %name, kept, "kept the copy from before the failover as a plain volume");
     }
     Ok(())
 }
 
-async fn set_aside(worker: &Worker, name: &str, kept: &str) -> Result<(), Failure> {
-    let Worker { engine, volumes, .. } = worker;
+async fn set_aside(engine: &Engine, volumes: &Volumes, name: &str, kept: &str) -> Result<(), Failure> {
     let remove = |volume: &str, generation: Option<u64>| {
         Box::pin(volumes.remove(v1::RemoveVolumeRequest { volume: volume.to_owned(), generation, ..Default::default() }))
     };

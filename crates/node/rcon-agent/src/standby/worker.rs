@@ -104,7 +104,7 @@ impl Worker {
             ReplicaAction::Wait => return Ok(()),
             ReplicaAction::Discard => return Ok(engine.discard_replica(id).await?),
             // The image keeps its term, by which the check tells that its volumes are obsolete.
-            ReplicaAction::SetAside => return Box::pin(set_aside::run(self, replication, &info.volumes)).await,
+            ReplicaAction::SetAside => return Box::pin(set_aside::run(engine, &self.volumes, replication, &info.volumes)).await,
             ReplicaAction::Convert | ReplicaAction::Receive => engine.create_replica(id, settings.size_bytes).await?,
             _ => {}
         }

@@ -8,10 +8,10 @@ use rcon_session::limits::REPLICA_POLL;
 use rcon_types::cluster::{HOST_DOWN, VOLUME_SUSPENDED};
 
 use super::{
+    action::{Action, Step},
     inputs::{Assigned, HostState, Observed},
     markers::Started,
     status,
-    step::{Action, Step},
 };
 use crate::limits::{LOCAL_RESTART_AFTER, SLOT_POLL};
 

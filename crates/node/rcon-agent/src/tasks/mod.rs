@@ -7,6 +7,7 @@
 //! started is stored apart ([`StartMarkers`]), because it must outlive the container. Until a manager has confirmed the ledger, nothing
 //! is created, started for the first time, stopped on request or removed.
 
+mod action;
 mod background;
 mod certificate;
 mod checks;

@@ -68,7 +68,12 @@ impl Standbys<'_> {
             self.has_faulty_primary(record) && self.image(record.id, Some(id)).is_none_or(|image| image.error.is_empty());
         (is_stale && self.reports.contains_key(&id) && self.error(record).is_some() && !is_primarys_fault)
             || blocks_drain
-            || self.check_promotable(record, id).is_err()
+            || (self.is_settled(id) && self.check_promotable(record, id).is_err())
+    }
+
+    /// False for a node that has just returned. A former primary then still has to remove its volumes.
+    pub(super) fn is_settled(self, id: NodeId) -> bool {
+        self.state.node(id).is_none_or(|node| self.now_ms.saturating_sub(node.state_changed_ms) >= GRACE_MS)
     }
 
     /// Why the slots could not run on a standby, even while that is active and has room.

@@ -189,7 +189,10 @@ impl Standbys<'_> {
             let drained = || self.is_drained(Some(node)).then(|| "it is drained".to_owned());
             let why = self.check_promotable(record, node).and_then(|()| self.check_contents(record)).err().or_else(drained);
             let problem = why.map(|why| format!("the standby of volume `{name}` on node {standby} cannot take over: {why}"));
-            return Some((problem.or_else(|| self.why_disarmed(record)).filter(|_| self.has_lasted(record, GRACE_MS))?, remedy));
+            return Some((
+                problem.or_else(|| self.why_disarmed(record)).filter(|_| self.has_lasted(record, GRACE_MS) && self.is_settled(node))?,
+                remedy,
+            ));
         }
         let (why, remedy) = match (self.check_destination(record, node), self.claims_left_behind(record).first()) {
             (Err(why), _) => (format!("node {standby} cannot take it: {why}"), remedy),
