@@ -44,7 +44,7 @@ fn a_move_repairs_a_damaged_standby_and_keeps_the_modes_of_files() {
         inside(h1, &format!("chown {owner}:{owner} /data/tool; chmod 6755 /data/tool")).unwrap();
         h1.wait_until_replicated("data");
     }
-    let describe = "md5sum /data/orders; stat -c '%a %u:%g' /data/tool";
+    let describe = "busybox md5sum /data/orders; stat -c '%a %u:%g' /data/tool";
     let before = inside(h1, describe).unwrap();
 
     let path = in_replicas(&cluster, "h2", "ls $PWD/*.img");

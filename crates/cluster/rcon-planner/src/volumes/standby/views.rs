@@ -44,7 +44,8 @@ impl Standbys<'_> {
                 if !is_current && view.lag_ms.is_none() {
                     continue;
                 }
-                let lag = view.lag_ms.map_or_else(|| "no snapshot yet".to_owned(), |lag_ms| format!("{} behind", age(lag_ms)));
+                let unknown = if self.reports.contains_key(&node) { "no snapshot yet" } else { "not reported" };
+                let lag = view.lag_ms.map_or_else(|| unknown.to_owned(), |lag_ms| format!("{} behind", age(lag_ms)));
                 let mut words = vec![if is_current { "standby" } else { "former standby" }, lag.as_str()];
                 words.extend(view.armed.then_some("armed"));
                 words.extend(self.image(record.id, Some(node)).is_some_and(|image| image.is_damaged).then_some("damaged"));
