@@ -19,6 +19,7 @@ const WRITE_QUEUE: usize = 60;
 const MESSAGE_BYTES: usize = 72;
 /// `INET_DIAG_INFO`, and offsets in its `struct tcp_info`.
 const INFO: u16 = 2;
+const RETRANSMITS: usize = 2;
 const SND_MSS: usize = 16;
 const LAST_DATA_SENT: usize = 44;
 const LAST_DATA_RECV: usize = 52;
@@ -28,8 +29,11 @@ const DATA_SEGS_IN: usize = 152;
 const DATA_SEGS_OUT: usize = 156;
 /// A new connection, with its TLS handshake, may send this many ACKs without data although it answers at once.
 const INITIAL_ACKS: u32 = 2;
+/// After so many retransmission timeouts in a row, which take at least 6 s, the peer counts as gone: its host is, or a floating address has
+/// moved. A slow reader causes none.
+const GONE_RETRANSMITS: u8 = 5;
 
-/// A connection on which the local side can still send, or has data to deliver.
+/// A connection on which the local side can still send, or has data to deliver, to a peer that is still there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TcpConnection {
     /// The local port.
@@ -76,7 +80,8 @@ fn connection(body: &[u8]) -> Option<TcpConnection> {
     let bare_acks = number(info, SEGS_OUT).wrapping_sub(number(info, DATA_SEGS_OUT));
     let answers_slowly = bare_acks > INITIAL_ACKS && bare_acks >= number(info, DATA_SEGS_IN) / 2;
     let is_reply = number(info, DATA_SEGS_OUT) > 0 && (since_received < since_sent || (since_received == since_sent && answers_slowly));
-    (is_sending || !is_closed).then_some(TcpConnection {
+    let is_gone = info.get(RETRANSMITS).is_some_and(|count| *count >= GONE_RETRANSMITS);
+    (!is_gone && (is_sending || !is_closed)).then_some(TcpConnection {
         port: local_port(body)?,
         peer: address_at(body, PEER_ADDRESS)?,
         is_half_closed: matches!(state, CLOSE_WAIT | LAST_ACK),
@@ -97,6 +102,17 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn a_connection_whose_peer_no_longer_acknowledges_is_left_out() {
+        let message = |retransmits: u8| {
+            let mut body = vec![0; MESSAGE_BYTES];
+            (body[0], body[1], body[WRITE_QUEUE]) = (libc::AF_INET as u8, ESTABLISHED, 9);
+            [&body[..], &8_u16.to_ne_bytes(), &INFO.to_ne_bytes(), &[ESTABLISHED, 0, retransmits, 0]].concat()
+        };
+        assert!(connection(&message(GONE_RETRANSMITS - 1)).unwrap().is_sending);
+        assert_eq!(connection(&message(GONE_RETRANSMITS)), None);
+    }
 
     #[test]
     fn a_connection_is_unanswered_between_a_request_and_its_response() {

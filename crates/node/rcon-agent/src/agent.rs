@@ -267,11 +267,9 @@ impl Agent {
     pub async fn withdraw_tasks(&self) -> Withdrawal {
         let _ = timeout(SHUTDOWN_ANNOUNCEMENT, self.announce_shutdown()).await;
         let withdrawal = self.membership.withdrawals().request(Scope::Node);
-        tokio::join!(
-            self.membership.floating().hand_over(),
-            self.ingress.announce_host_shutdown(),
-            withdrawal.wait(rcon_operations::limits::STOP_DRAIN)
-        );
+        tokio::join!(self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
+        // Not earlier: the move breaks the connections that came in at the address.
+        self.membership.floating().hand_over().await;
         withdrawal
     }
 

@@ -68,9 +68,10 @@ fn staying_tasks(tasks: &[v1::TaskView]) -> Vec<String> {
 
 /// Names the tasks that a drain leaves on a node. The drain has begun, so a failure to list them is none of the command's.
 pub async fn warn_of_staying_tasks(agent: &Agent, node: &str) {
-    if let Ok(tasks) = tasks_on(agent, node).await {
-        warnings(&staying_tasks(&tasks));
-    }
+    let (Ok(mut tasks), Ok(rows)) = (tasks_on(agent, node).await, standby::primaries(agent).await) else { return };
+    let leaving = rows.iter().filter(|row| row.replication.as_ref().is_some_and(|view| view.problem.is_empty()));
+    tasks.retain(|task| leaving.clone().all(|row| !row.slots.contains(&task.name)));
+    warnings(&staying_tasks(&tasks));
 }
 
 /// Waits until no task runs on a node that is being drained, and the replacements in `drained` run or are known not to. Fails if a task

@@ -127,7 +127,7 @@ impl Standbys<'_> {
         };
         let notice = format!("volume `{name}` failed over from node {former} {ago} ago, to a snapshot from {behind} before that{held}");
         let remedy = format!(
-            "once it is back, node {former} keeps any later writes in volume `{}`; acknowledge this with `rconctl volume replicate --rearm {name}`",
+            "node {former} keeps any later writes in volume `{}`, which it makes when it is up; acknowledge this with `rconctl volume replicate --rearm {name}`",
             last.kept_name(name)
         );
         Some((notice, remedy))
