@@ -77,8 +77,18 @@ fn a_database_with_a_standby_is_not_stopped_for_a_new_size_or_a_drain_beside_its
     let h1 = cluster.rconctl("h1");
     let mount = |size: &str| format!("src=data,dst=/data,volume-label=rcon.standby=1,volume-label=rcon.standby.size={size}");
     let id = create(h1, "db", &format!("--mount {}", mount("256M")));
-    h1.line(&format!("service update --no-resolve-image --mount-add {} db", mount("300M"))).unwrap();
+    let wait_for_failover = |kind: &str| {
+        eventually(&format!("the volume has `failover: {kind}`"), || {
+            let rows = h1.rows(&["volume", "ls", "--cluster"])?;
+            ensure!(rows.iter().any(|row| row["Replication"]["Failover"] == kind), "{rows:#?}");
+            Ok(())
+        });
+    };
+    h1.line(&format!("service update --no-resolve-image --mount-add {},volume-label=rcon.standby.failover=manual db", mount("300M")))
+        .unwrap();
+    wait_for_failover("manual");
     h1.line("service rollback db").unwrap();
+    wait_for_failover("lossless");
     assert_only_task(h1, "db", &id);
 
     create(h1, "dump", "--mount src=data,dst=/data,readonly --mount src=dumps,dst=/dumps");

@@ -18,6 +18,7 @@ use super::{
 };
 
 const KEEPS_WRITES: &str = "only a forced promotion loses writes, and none before the reported recovery point";
+const UNATTENDED_STEPS: u64 = 200;
 const ONE_TERM: &str = "no term acknowledges a write after a later one has";
 const BOUNDED_LOSS: &str = "an automatic failover loses at most max_loss";
 const NEVER_GOES_BACK: &str = "a standby keeps the writes that it has received in the current term";
@@ -64,7 +65,7 @@ impl World {
         let number =
             Some(self.roles().0).filter(|primary| *primary != 0 && self.random.one_in(2)).unwrap_or_else(|| self.random.pick(&HOSTS));
         let (any, is_on) = (self.random.pick(&HOSTS), self.node(number).host.power == Power::On);
-        match self.random.below(600) {
+        match self.random.below(400) {
             0..5 => {
                 let (sends, hears, peers) = (self.random.one_in(4), self.random.one_in(4), self.random.one_in(3));
                 let node = self.node(number);
@@ -116,14 +117,24 @@ impl World {
             self.node(number).failing.clear();
             self.log.edit_node(number, |node| node.set_availability(Availability::Active));
         }
-        for _ in 0..200 {
-            HOSTS.into_iter().for_each(|number| self.remove_obsolete(number));
-            self.step(false)?;
+        for _ in 0..10 {
+            for _ in 0..20 {
+                HOSTS.into_iter().for_each(|number| self.remove_obsolete(number));
+                self.step(false)?;
+            }
+            if self.is_whole() {
+                return Ok(());
+            }
         }
+        require(false, CONVERGENCE, || self.describe())
+    }
+
+    fn is_whole(&self) -> bool {
         let views = self.standbys().views();
         let is_healthy = |view: &v1::ReplicationView| view.phase() == ReplicationPhase::Active && view.problem.is_empty();
         let is_tidy = self.images().len() == 2 * views.len() && self.log.state.replications().count() == views.len();
-        require(self.writers().len() == 1 && views.iter().all(is_healthy) && is_tidy, CONVERGENCE, || self.describe())
+        let has_answering_writer = matches!(self.writers()[..], [number] if self.can_answer(number));
+        has_answering_writer && views.iter().all(is_healthy) && is_tidy
     }
 }
 
@@ -141,12 +152,17 @@ fn episode(seed: u64, bug: Option<Bug>) -> Result<u64, Violation> {
 /// Returns the numbers of terms, and of failovers from a silent primary.
 fn unattended_episode(seed: u64, bug: Option<Bug>) -> Result<(u64, u64), Violation> {
     let mut world = World::new(seed, world::failing_over(if seed % 4 == 3 { Failover::Lossless } else { Failover::Auto }));
-    world.bug = bug;
-    for _ in 0..STEPS_PER_EPISODE {
+    // The other episodes compare the plans, which takes much of their time.
+    (world.bug, world.log.compares_plans) = (bug, false);
+    for _ in 0..UNATTENDED_STEPS {
         world.random_failure();
         world.step(true)?;
     }
-    world.recover().map(|()| (world.terms, world.failovers))
+    // A planted bug has to show before the faults end.
+    if bug.is_none() {
+        world.recover()?;
+    }
+    Ok((world.terms, world.failovers))
 }
 
 #[test]

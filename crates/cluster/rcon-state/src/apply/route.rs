@@ -74,7 +74,7 @@ impl Transition {
         }
         let old = self.state.service(id);
         let keeps_tasks =
-            old.and_then(|old| old.spec.as_ref()).is_some_and(|old| spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref()));
+            old.and_then(|old| old.spec.as_ref()).is_some_and(|old| self.keeps_tasks(spec, old.task.as_ref(), old.endpoint.as_ref()));
         let kept = |route: &v1::Route| {
             let is_same = |before: &v1::Route| before.key() == route.key() && (before.port == route.port || !keeps_tasks);
             let before = old?.mesh_routes.iter().find(|before| before.route.as_ref().is_some_and(is_same))?;
@@ -106,6 +106,12 @@ impl Transition {
         Ok(())
     }
 
+    /// In earlier formats, other settings of a standby need other tasks too.
+    fn keeps_tasks(&self, spec: &v1::ServiceSpec, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
+        let [new, old] = [spec.task.as_ref(), task].map(|task| task.map(|task| &task.container));
+        spec.has_same_work(task, endpoint) && (self.state.has_failover() || new == old)
+    }
+
     /// Copies the routes of a specification to all templates whose tasks run it. Those of other tasks keep theirs.
     pub(super) fn update_template_routes(&mut self, id: ServiceId, spec: &v1::ServiceSpec) {
         if spec.routes.is_empty() && self.state.service(id).is_none_or(|old| old.mesh_routes.is_empty()) {
@@ -115,7 +121,8 @@ impl Transition {
         let templates: BTreeSet<TemplateId> = of_tasks.collect();
         let routes = spec.task_routes();
         for template_id in templates {
-            let is_outdated = |old: &&v1::Template| old.routes != routes && spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref());
+            let is_outdated =
+                |old: &&v1::Template| old.routes != routes && self.keeps_tasks(spec, old.task.as_ref(), old.endpoint.as_ref());
             let Some(old) = self.state.template(template_id).filter(is_outdated) else { continue };
             let template = v1::Template { version: self.index, routes: routes.clone(), ..old.clone() };
             self.state.workloads.templates.insert(template_id, Arc::new(template));

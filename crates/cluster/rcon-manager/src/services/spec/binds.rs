@@ -21,6 +21,6 @@ pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) {
             && rcon_planner::is_current(state, service, task)
     };
     if kept.has_same_work(Some(old_task), old.endpoint.as_ref()) && state.tasks_of_service(id).any(|(_, task)| has_started(task)) {
-        spec.task.get_or_insert_default().container.clone_from(&old_task.container);
+        spec.task.get_or_insert_default().container = kept.task.and_then(|task| task.container);
     }
 }

@@ -49,15 +49,16 @@ impl<'a> Standbys<'a> {
         }
     }
 
-    /// A volume with `auto` is disarmed only at the request of a node, and stays armed while its primary is down.
+    /// A volume with `auto` stays armed while its primary is down, unless that has asked otherwise.
     fn next_arming(self, record: &v1::Replication) -> Option<v1::Replication> {
         let primary = self.image(record.id, record.primary());
         let standby = self.image(record.id, record.standby()).filter(|_| self.is_ready(record.primary()));
         let is_asked = primary.into_iter().chain(standby).any(|image| !image.disarm_reason.is_empty());
-        let must_disarm = is_asked || !record.settings.unwrap_or_default().is_auto();
+        let lacks_managers = check_managers(self.state).is_err() && (self.is_ready(record.primary()) || record.arming() != Arming::Armed);
+        let must_disarm = is_asked || lacks_managers || !record.settings.unwrap_or_default().is_auto();
         let (arming, arming_step) = match record.arming() {
             Arming::Fencing | Arming::Armed if must_disarm => (Arming::Disarmed, None),
-            Arming::Disarmed if !must_disarm && primary?.has_lease && !self.is_held_down(record) && self.check_arming(record).is_ok() => {
+            Arming::Disarmed if !must_disarm && primary?.has_lease && !self.is_held_down(record) && self.check_takeover(record).is_ok() => {
                 (Arming::Fencing, Some(self.next_step()))
             }
             Arming::Fencing if primary?.fenced_step == record.arming_step => (Arming::Armed, record.arming_step),
@@ -87,11 +88,6 @@ impl<'a> Standbys<'a> {
 
     pub(super) fn is_held_down(self, record: &v1::Replication) -> bool {
         record.last_failover.as_ref().is_some_and(|last| !last.acknowledged && self.now_ms < last.time_ms + HOLD_DOWN_MS)
-    }
-
-    /// Why the cluster could not replace a silent primary.
-    pub(super) fn check_arming(self, record: &v1::Replication) -> Result<(), String> {
-        check_managers(self.state).and_then(|()| self.check_takeover(record))
     }
 
     /// Why the slots that write to the volumes could not go on from the standby.

@@ -6,7 +6,13 @@ use rcon_proto::{
 };
 use rcon_types::NodeId;
 
-use super::{GRACE_MS, Standbys, failover::HOLD_DOWN_MS, first_volume, host, slots, with_nodes};
+use super::{
+    GRACE_MS, Standbys,
+    failover::{HOLD_DOWN_MS, check_managers},
+    first_volume, host,
+    labels::ADD_MANAGERS,
+    slots, with_nodes,
+};
 use crate::volumes::{node_name, recorded_copies};
 
 /// The most nodes of which a message says why they cannot be the standby.
@@ -190,10 +196,8 @@ impl Standbys<'_> {
             let drained = || self.is_drained(Some(node)).then(|| "it is drained".to_owned());
             let why = self.check_promotable(record, node).and_then(|()| self.check_contents(record)).err().or_else(drained);
             let problem = why.map(|why| format!("the standby of volume `{name}` on node {standby} cannot take over: {why}"));
-            return Some((
-                problem.or_else(|| self.why_disarmed(record)).filter(|_| self.has_lasted(record, GRACE_MS) && self.is_settled(node))?,
-                remedy,
-            ));
+            let found = problem.map(|problem| (problem, remedy.clone())).or_else(|| self.why_disarmed(record, remedy));
+            return found.filter(|_| self.has_lasted(record, GRACE_MS) && self.is_settled(node));
         }
         let (why, remedy) = match (self.check_destination(record, node), self.claims_left_behind(record).first()) {
             (Err(why), _) => (format!("node {standby} cannot take it: {why}"), remedy),
@@ -211,11 +215,14 @@ impl Standbys<'_> {
     }
 
     /// Why `failover: auto` is not in force, other than for a moment or after a failover.
-    fn why_disarmed(self, record: &v1::Replication) -> Option<String> {
+    fn why_disarmed(self, record: &v1::Replication, remedy: String) -> Option<(String, String)> {
         let primary = self.image(record.id, record.primary()).filter(|_| record.settings.unwrap_or_default().is_auto())?;
         let own = || Some(primary.disarm_reason.clone()).filter(|why| !why.is_empty());
-        let why = self.check_arming(record).err().or_else(own)?;
-        Some(format!("volume `{}` would not fail over: {why}", first_volume(record)))
+        let (why, remedy) = match check_managers(self.state) {
+            Err(why) => (why, ADD_MANAGERS.to_owned()),
+            Ok(()) => (self.check_takeover(record).err().or_else(own)?, remedy),
+        };
+        Some((format!("volume `{}` would not fail over: {why}", first_volume(record)), remedy))
     }
 
     pub(super) fn why_no_standby(self, record: &v1::Replication) -> String {

@@ -157,6 +157,10 @@ impl World {
         HOSTS.into_iter().filter(|number| self.nodes[number].host.has_writer(VOLUME)).collect()
     }
 
+    pub fn can_answer(&self, number: u16) -> bool {
+        self.nodes[&number].can_answer()
+    }
+
     /// The host of each image.
     pub fn images(&self) -> Vec<u16> {
         self.nodes.iter().flat_map(|(number, node)| node.images.keys().map(move |_| *number)).collect()
