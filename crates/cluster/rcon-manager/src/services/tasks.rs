@@ -42,8 +42,11 @@ pub(crate) fn add_pending_reasons(state: &State, views: &mut [(TaskId, v1::TaskV
         let (Some(task), Some((reason, detail))) = (&mut view.task, reasons.remove(id)) else { continue };
         let status = task.status.get_or_insert_default();
         // That a task stays on a drained node is no reason for it not to run, and hides no other warning.
-        if reason != v1::PendingReason::Unspecified || (status.state() == v1::TaskState::Running && status.error.is_empty()) {
-            status.error = rcon_planner::pending_text(&detail);
+        let text = rcon_planner::pending_text(&detail);
+        if reason != v1::PendingReason::Unspecified {
+            status.error = text;
+        } else if status.state() == v1::TaskState::Running {
+            status.error = if status.error.is_empty() { text } else { format!("{text}; {}", status.error) };
         }
         (view.pending_reason, view.pending_detail) = (reason.into(), Some(detail));
     }
