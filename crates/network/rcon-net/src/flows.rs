@@ -15,7 +15,7 @@ use std::{
 use rcon_netplan::Namespace;
 use rcon_types::MutexExt;
 
-use crate::{conntrack, socket::Netlink};
+use crate::{conntrack, lost_connections, socket::Netlink};
 
 /// Connections, times the addresses that are looked for in them, that are dealt with at once: some 20 ms.
 const AT_ONCE: u64 = 10_000;
@@ -79,10 +79,12 @@ pub(crate) fn forget_overlays(overlay: &mut Netlink, host: &mut Netlink, address
     if found.is_empty() {
         return Ok(());
     }
+    // Without the entries nothing would tell who waits for a node that has left the mesh.
+    let reset = lost_connections::reset_clients_of(host, &found, addresses);
     let masqueraded = Masqueraded::of(&found.iter().map(|connection| connection.reply.clone()).collect());
     // The host comes first: once an overlay's entry is gone, another container's connection can get its port.
     let in_host = conntrack::delete(host, |original, _| masqueraded.contains(original));
-    conntrack::delete_found(overlay, found).and(in_host)
+    conntrack::delete_found(overlay, found).and(in_host).and(reset)
 }
 
 /// Connections as they arrive in the host, indexed: both tables may have many thousands.

@@ -8,10 +8,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::Path,
 };
 
+use rcon_netplan::mesh;
 use rcon_types::Protocol;
 
 use crate::{
@@ -98,7 +99,7 @@ impl OpenConnections {
         let (mut diagnostics, mut netfilter) =
             namespace::enter(&namespace, || Ok((Netlink::socket_diagnostics()?, Netlink::netfilter()?)))?;
         let aborted = diagnostics.batch(&aborts)?;
-        reset_in_host(&forwarded)?;
+        reset_in_host(&mut Netlink::netfilter()?, &forwarded)?;
         conntrack::delete_found(&mut netfilter, translated.into_values().collect())?;
         // A socket may have been closed meanwhile.
         let mut errors =
@@ -107,17 +108,28 @@ impl OpenConnections {
     }
 }
 
+/// Resets the clients of those `connections` of the overlay namespace that lead to one of the `nodes`, which the mesh no longer reaches.
+pub(crate) fn reset_clients_of(host: &mut Netlink, connections: &[Connection], nodes: &BTreeSet<IpAddr>) -> io::Result<()> {
+    let is_node = |address: IpAddr| match address {
+        IpAddr::V4(address) => mesh::SUBNET_V4.contains(&address),
+        IpAddr::V6(address) => mesh::SUBNET_V6.contains(&address),
+    };
+    let is_lost = |connection: &&Connection| {
+        let backend = connection.reply.source;
+        connection.is_established && backend != connection.original.destination && is_node(backend) && nodes.contains(&backend)
+    };
+    reset_in_host(host, &connections.iter().filter(is_lost).filter_map(|connection| tcp_ends(&connection.original)).collect())
+}
+
 /// Resets the clients of the connections that leave the host's namespace as `forwarded`.
-fn reset_in_host(forwarded: &BTreeSet<Ends>) -> io::Result<()> {
+fn reset_in_host(host: &mut Netlink, forwarded: &BTreeSet<Ends>) -> io::Result<()> {
     if forwarded.is_empty() {
         return Ok(());
     }
-    let mut host = Netlink::netfilter()?;
-    let found =
-        conntrack::find(&mut host, |_, reply| tcp_ends(reply).is_some_and(|(server, client)| forwarded.contains(&(client, server))))?;
+    let found = conntrack::find(host, |_, reply| tcp_ends(reply).is_some_and(|(server, client)| forwarded.contains(&(client, server))))?;
     let originals: Vec<Tuple> = found.iter().map(|connection| connection.original.clone()).collect();
-    conntrack::delete_found(&mut host, found)?;
-    reset_clients(&mut host, &originals);
+    conntrack::delete_found(host, found)?;
+    reset_clients(host, &originals);
     Ok(())
 }
 
