@@ -82,8 +82,8 @@ fn without_a_manager_the_last_snapshot_is_sent_and_the_volume_is_writable_again_
 #[ignore = "takes a minute; `./dev test --all` runs it"]
 fn a_primary_that_reaches_only_its_standby_hands_over_its_last_write() {
     let Some(cluster) = database("none", "volume-label=rcon.standby.interval=1h") else { return };
-    let rules =
-        "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; add rule inet cut in ip saddr 10.99.0.11 drop";
+    let rules = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
+                 add rule inet cut in ip saddr 10.99.0.11 drop; add rule inet cut in ip6 saddr fd00:99::11 drop";
     shell(&cluster, "h2", &format!("nft '{rules}'"));
     eventually_within(Duration::from_secs(90), "db runs on h3", || check_log(&cluster, "h3", "start stop start"));
     assert_eq!(shell(&cluster, "h2", "rconctl ps -q"), "");
