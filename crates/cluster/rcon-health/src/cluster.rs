@@ -1,6 +1,6 @@
 //! One snapshot of the cluster, with its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_planner::outdated::Version;
 use rcon_proto::{convert, v1};
@@ -38,6 +38,8 @@ pub struct Cluster {
     pub safeguards: Safeguards,
     #[serde(skip)]
     pub failed_releases: Vec<FailedRelease>,
+    #[serde(skip)]
+    pub floating: Option<rcon_proto::v1::FloatingStatus>,
 }
 
 impl Cluster {
@@ -147,6 +149,12 @@ pub struct Node {
     /// As in its description.
     #[serde(skip)]
     pub disk_pressure_percent: u32,
+    /// While it is down: the slots, as SERVICE.SLOT, whose volumes are on it.
+    #[serde(skip)]
+    pub bound_slots: BTreeSet<String>,
+    /// While it is down: the slots that wait until their writer on shared storage is known to have stopped.
+    #[serde(skip)]
+    pub waiting_writers: Vec<String>,
 }
 
 impl From<&v1::NodeView> for Node {
@@ -179,6 +187,8 @@ impl From<&v1::NodeView> for Node {
             labels: node.labels,
             warning: view.warning.clone(),
             disk_pressure_percent: description.disk_pressure_percent,
+            bound_slots: BTreeSet::new(),
+            waiting_writers: Vec::new(),
         }
     }
 }

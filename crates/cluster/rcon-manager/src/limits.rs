@@ -72,6 +72,12 @@ pub const CONFLICT_RETRIES: usize = 5;
 pub const FOLLOWED: Duration = Duration::from_secs(4);
 /// How often the nodes are looked at meanwhile.
 pub const FOLLOWED_LOOK: Duration = Duration::from_millis(100);
+/// How long a possible holder of the floating address may take to answer a probe.
+pub const SUCCESSOR_PROBE: Duration = Duration::from_millis(300);
+/// The most of them that are probed for one move.
+pub const SUCCESSORS_PROBED: usize = 32;
+/// A quorum that takes longer to confirm a read was interrupted.
+pub const PROMPT_READ: Duration = Duration::from_millis(400);
 /// Deadline of a request between managers.
 pub const PEER_DEADLINE: Duration = Duration::from_secs(2);
 
@@ -225,5 +231,7 @@ pub const REPLICA_WARM_UP: Duration = Duration::from_secs(5);
 pub const REPLICA_SHARE_DEADLINE: Duration = Duration::from_secs(6);
 /// How often a command checks whether a conversion or a promotion has finished.
 pub const REPLICA_COMMAND_POLL: Duration = Duration::from_millis(100);
+/// How long a host that an operator says is off may still count as up.
+pub const HOST_OFF_PATIENCE: Duration = Duration::from_secs(20);
 /// How long such a command waits for a leader.
 pub const REPLICA_OUTAGE: Duration = Duration::from_secs(30);

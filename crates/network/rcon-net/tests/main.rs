@@ -3,7 +3,9 @@
 mod announcing;
 mod bridges;
 mod connection_limit;
+mod fence;
 mod firewalled;
+mod floating;
 mod guard;
 mod host;
 mod impostors;

@@ -34,6 +34,7 @@ use rcon_net::{Capabilities, HostNet};
 use rcon_networking::{
     attachments::Attachments,
     cni::Plugs,
+    fences::Fences,
     helpers::Supervisor,
     ingress::Ingress,
     lingering::Lingering,
@@ -57,6 +58,7 @@ use rcon_peers::{
     recall, reverse,
     volumes::ClusterVolumes,
 };
+use rcon_proto::v1;
 use rcon_rpc::{
     Routes,
     v1::{
@@ -73,12 +75,13 @@ use rcon_session::{
 };
 use rcon_spawn::BoxFuture;
 use rcon_types::{ContainerId, Failure, FailureKind, Revision};
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
+    limits::{SHUTDOWN_ANNOUNCEMENT, SHUTDOWN_REPORTS},
     standby,
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
@@ -139,12 +142,16 @@ pub struct AgentOptions {
 
 /// A running agent.
 pub struct Agent {
+    leases: Arc<standby::Leases>,
     ingress: Arc<Ingress>,
     membership: Arc<Membership>,
     ledger: Arc<Ledger>,
     operations: Operations,
     routes: Routes,
     stop: CancellationToken,
+    /// Ends the restarts of containers by their policies.
+    stop_restarts: CancellationToken,
+    peers: Peers,
     tasks: Vec<JoinHandle<()>>,
     log_forwarder: LogForwarder,
 }
@@ -179,12 +186,16 @@ impl Agent {
                 withdrawals: Withdrawals::default(),
             });
             let peers = Peers::new(Members::new(membership.clone()));
-            let starter = Starter::new(options.engine.clone(), networking.clone());
+            let fences = Fences::open(options.data_dir.join("agent/fences"), options.engine.clone(), options.net.clone(), ledger.clone());
+            let fences = Arc::new(fences.map_err(|e| internal("could not read which volumes are fenced", &e))?);
+            let leases = Arc::new(standby::Leases::new(options.engine.clone(), ledger.clone(), peers.clone(), fences.clone()));
+            let starter = Starter::new(options.engine.clone(), networking.clone(), fences);
             let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
             let log_forwarder = LogForwarder::start(options.engine.clone());
             let copies = ImageCopies::new(peers.clone(), Members::new(membership.clone()), options.transfers.clone(), ledger.clone());
             let denials = Arc::new(Collector::new(options.net.clone(), networking.clone()));
             let wiring = Wiring {
+                leases,
                 options,
                 denials,
                 copies,
@@ -206,21 +217,27 @@ impl Agent {
             tasks.extend(wiring.serve_metrics(&stop).await);
             wiring.membership.resume().await;
             // Not earlier: what it starts may be on networks of the cluster.
-            tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
+            let stop_restarts = stop.child_token();
+            tasks.push(until(&stop_restarts, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
             tasks.extend(wiring.spawn_image_loops(&operations, &stop));
             let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
             let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
             tasks.push(until(&stop, runner.run()));
             tasks.push(wiring.spawn_standby(&operations, &stop));
+            let (engine, images) = (wiring.options.engine.clone(), operations.images.clone());
+            tasks.push(until(&stop, standby::Verifier { engine, ledger: wiring.ledger.clone(), images }.run()));
             tasks.push(until(&stop, wiring.sampler(&operations).announce_conditions()));
             let routes = wiring.local_routes(&operations);
             Ok(Self {
                 ingress: wiring.networking.ingress.clone(),
+                leases: wiring.leases,
                 membership: wiring.membership,
                 ledger: wiring.ledger,
                 operations,
                 routes,
                 stop,
+                stop_restarts,
+                peers: wiring.peers,
                 tasks,
                 log_forwarder: wiring.log_forwarder,
             })
@@ -248,9 +265,45 @@ impl Agent {
     /// Takes this node's tasks out of DNS, VIPs and the routing mesh, and lets them drain. They stay out while the result is held.
     /// The health check of the proxy for routes fails from now on.
     pub async fn withdraw_tasks(&self) -> Withdrawal {
+        let _ = timeout(SHUTDOWN_ANNOUNCEMENT, self.announce_shutdown()).await;
         let withdrawal = self.membership.withdrawals().request(Scope::Node);
         tokio::join!(self.ingress.announce_host_shutdown(), withdrawal.wait(rcon_operations::limits::STOP_DRAIN));
+        // Not earlier: the move breaks the connections that came in at the address.
+        self.membership.floating().hand_over().await;
         withdrawal
+    }
+
+    /// Returns when the managers assign no more tasks to this node, and take no withdrawal of its tasks for a failure.
+    async fn announce_shutdown(&self) {
+        self.membership.announce_host_shutdown().await;
+        if self.membership.view().is_some_and(|view| view.link.current().is_some()) {
+            let _ = self.ledger.watch().wait_for(|set| is_announced(set)).await;
+        }
+    }
+
+    /// Stops all containers, because the host goes down. The session and the standbys keep running.
+    pub async fn stop_containers(&self) {
+        self.stop_restarts.cancel();
+        rcon_operations::stop_containers(&self.operations.system.engine).await;
+    }
+
+    /// After [`Agent::stop_containers`]: sends the last snapshots to the standbys, and waits for the managers to store the ends of the tasks.
+    pub async fn hand_over(&self) {
+        let report = async {
+            let mut sets = self.ledger.watch();
+            let stored = sets.wait_for(|set| !is_announced(set) || !set.tasks.iter().any(v1::Task::is_active));
+            if timeout(SHUTDOWN_REPORTS, stored).await.is_err() {
+                warn!("no manager has confirmed the end of this node's tasks");
+            }
+        };
+        let last =
+            standby::LastSnapshots { engine: &self.operations.system.engine, peers: &self.peers, orders: self.ledger.replica_orders() };
+        tokio::join!(report, Box::pin(last.send_all()));
+    }
+
+    /// Before a planned stop: has the volumes with `failover: auto` disarmed, so that their containers keep their network.
+    pub async fn disarm_for_stop(&self, with_host: bool) {
+        self.leases.disarm_for_stop(if with_host { standby::Stopping::Host } else { standby::Stopping::Daemon }).await;
     }
 
     /// Stops the agent; containers, networks, tunnel and names go on.
@@ -269,6 +322,7 @@ impl Agent {
 
 /// The parts that the layers are made from.
 struct Wiring {
+    leases: Arc<standby::Leases>,
     options: AgentOptions,
     facts: Facts,
     ledger: Arc<Ledger>,
@@ -290,6 +344,7 @@ impl Wiring {
         let recall = recall::call_missing(self.peers.clone(), Members::not_ready(self.membership.clone()), self.ledger.clone());
         let relay = self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone(), reconciler.attachments.clone());
         let ingress = self.networking.ingress.clone().run(reconciler.applied.subscribe(), self.ledger.validity());
+        let resets = rcon_networking::resets::Resets::new(&reconciler).run(reconciler.passes.subscribe());
         let denials = self.denials.clone().run(reconciler.attachments.clone());
         vec![
             rcon_spawn::task(self.ledger.clone().persist()),
@@ -299,9 +354,11 @@ impl Wiring {
             until(stop, self.networking.helpers.clone().watch()),
             until(stop, relay),
             until(stop, ingress),
+            until(stop, self.membership.floating().clone().run()),
             until(stop, self.networking.tunnel.relays.clone().resolve_proxy(self.ledger.clone())),
             until(stop, recall),
             until(stop, denials),
+            until(stop, resets),
             until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
             until(stop, self.peers.clone().close_idle()),
@@ -320,9 +377,9 @@ impl Wiring {
 
     fn spawn_standby(&self, operations: &Operations, stop: &CancellationToken) -> JoinHandle<()> {
         let (engine, ledger) = (self.options.engine.clone(), self.ledger.clone());
-        let receiver = standby::Receiver { engine: engine.clone(), ledger: ledger.clone() };
-        self.options.volumes.standby().fill(receiver, self.peers.members().clone());
-        until(stop, standby::run(engine, ledger, self.peers.clone(), operations.volumes.clone(), self.inventory.clone()))
+        let receiver = standby::Receiver { engine, ledger };
+        self.options.volumes.standby().fill(receiver, self.peers.members().clone(), self.leases.clone());
+        until(stop, standby::run(self.leases.clone(), operations.volumes.clone(), self.inventory.clone()))
     }
 
     fn operations(&self) -> Operations {
@@ -514,6 +571,10 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         mended: 0,
     };
     Ok((Arc::new(networking), reconciler))
+}
+
+fn is_announced(set: &v1::Assignments) -> bool {
+    set.node.as_ref().is_some_and(v1::Node::is_shutting_down)
 }
 
 fn internal(what: &str, error: &dyn std::fmt::Display) -> Failure {

@@ -62,6 +62,16 @@ pub const SOCKET_POLL: (Duration, Duration) = (Duration::from_millis(5), Duratio
 pub const SLOT_POLL: Duration = Duration::from_millis(50);
 /// The first and the longest pause before such an order is tried again.
 pub(crate) const REPLICA_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(4));
+/// The time between two scrubs of a standby.
+pub(crate) const SCRUB_INTERVAL: Duration = Duration::from_hours(24);
+/// How many scrubs in a row fail before that is reported. The first two lead to the two kinds of repair.
+pub(crate) const SCRUB_ATTEMPTS: u32 = 3;
+/// The pause after a scrub that has failed, before and after that is reported.
+pub(crate) const SCRUB_RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(1));
+/// The longest time between two snapshots while a hand-over waits for a scrub, and so for a repair.
+pub(crate) const SCRUB_REPAIR_INTERVAL: Duration = Duration::from_secs(2);
+/// The first and the longest pause before a standby tries again to fetch a container image.
+pub(crate) const STANDBY_IMAGE_RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 /// The pause after a lasting failure of an order that copies much.
 pub(crate) const REPLICA_LONG_RETRY: Duration = Duration::from_secs(30);
 /// How long it may fail before that is reported: a container may still be stopping, or the standby may lack its order.
@@ -70,3 +80,25 @@ pub(crate) const REPLICA_PATIENCE: Duration = Duration::from_secs(5);
 pub const VOLUME_CHECK_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 /// The pause is at least this multiple of the time that the last check took.
 pub const VOLUME_CHECK_COST_FACTOR: u32 = 100;
+/// How long a host that shuts down waits for the managers to store that.
+pub(crate) const SHUTDOWN_ANNOUNCEMENT: Duration = Duration::from_secs(2);
+/// How long it waits for them to store the ends of its tasks.
+pub(crate) const SHUTDOWN_REPORTS: Duration = Duration::from_secs(5);
+/// How long it may take to send a last snapshot.
+pub(crate) const LAST_SNAPSHOT: Duration = Duration::from_secs(600);
+/// The same, while the standby has got no snapshot under the current order.
+pub(crate) const FIRST_COPY_PATIENCE: Duration = Duration::from_secs(30);
+/// For how long after its first failure that is tried again.
+pub(crate) const LAST_SNAPSHOT_PATIENCE: Duration = Duration::from_secs(3);
+/// After this time without orders a node reaches no manager. One that is reached answers every two seconds.
+pub(crate) const ISOLATION: Duration = Duration::from_secs(10);
+/// The pause after a hand-over that has stopped containers in vain.
+pub(crate) const HAND_OVER_RETRY: Duration = Duration::from_secs(600);
+/// How long a volume is measured before it is set aside.
+pub(crate) const SET_ASIDE_MEASUREMENT: Duration = Duration::from_secs(60);
+/// How long a request for a lease may take.
+pub(crate) const LEASE_CALL: Duration = Duration::from_secs(3);
+/// How often the lease, the fence and the primary's silence of an image are judged.
+pub(crate) const LEASE_POLL: Duration = Duration::from_millis(500);
+/// How long a volume stays disarmed after its fence could not be changed.
+pub(crate) const FENCE_RETRY: Duration = Duration::from_secs(30);

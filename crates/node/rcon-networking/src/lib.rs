@@ -9,6 +9,7 @@ pub(crate) mod changes;
 pub mod cni;
 mod desired;
 mod dns_settings;
+pub mod fences;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod helpers;
@@ -28,6 +29,7 @@ pub mod ports;
 pub mod reconcile;
 pub mod relays;
 pub mod requests;
+pub mod resets;
 mod service_names;
 mod shared_names;
 mod silent_peers;

@@ -47,6 +47,8 @@ pub(crate) struct Context<'a> {
     /// Why the current specification waits for its dependencies, if it does.
     pub waiting_reason: Option<String>,
     pub primaries: Primaries<'a>,
+    /// The variables of new tasks if it is the job of the floating address; otherwise empty.
+    pub floating_env: Vec<String>,
     is_paired: OnceCell<bool>,
     /// Whether any node that could run it has a platform of its image.
     has_platform: OnceCell<bool>,
@@ -70,6 +72,7 @@ impl<'a> Context<'a> {
             clock,
             waiting_reason,
             primaries: Primaries::new(state),
+            floating_env: crate::floating::job_environment(state, &spec.name),
             is_paired: OnceCell::new(),
             has_platform: OnceCell::new(),
             run_template: OnceCell::new(),
@@ -111,7 +114,7 @@ impl<'a> Context<'a> {
     /// The order of replacements; `None` if it depends on the tasks. A slot has one set of sidecars, and one task has a fixed address.
     pub fn order(&self) -> Option<v1::UpdateOrder> {
         let is_fixed = self.spec.networks().iter().any(v1::NetworkAttachment::has_fixed_address);
-        if is_fixed || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
+        if is_fixed || !self.floating_env.is_empty() || self.is_paired() { Some(v1::UpdateOrder::StopFirst) } else { self.rollout.order }
     }
 
     /// Whether a task has exited with 0, and that is all that its service asks for. One with a route is meant to serve.
@@ -167,7 +170,7 @@ impl<'a> Context<'a> {
 
     /// False between the runs of a scheduled job. The run of another job never ends: a node that joins later takes part in it.
     pub fn job_is_running(&self) -> bool {
-        self.job().iteration > 0 && self.job().finished_ms == 0
+        self.job().iteration > 0 && (self.job().finished_ms == 0 || !self.floating_env.is_empty())
     }
 
     /// The status of a scheduled job whose run ends now. A time that has passed during the run is made up, unless the job skips those.
@@ -222,11 +225,13 @@ impl<'a> Context<'a> {
         super::is_on_down_node(self.state, task)
     }
 
+    /// Whether a drain takes the task off its node. It spares one whose replacement could not start elsewhere.
     pub fn is_draining(&self, task: &v1::Task) -> bool {
-        self.node_of(task).is_some_and(|node| node.availability() == Availability::Drain)
+        let stays = || volumes::is_tied(self.state, task) || (self.is_down(task) && volumes::outlasts_outage(self.state, task));
+        self.node_of(task).is_some_and(|node| node.availability() == Availability::Drain) && !stays()
     }
 
-    /// When the task is replaced because its node is down.
+    /// When the task is replaced or withdrawn because its node is down.
     pub fn lost_at_ms(&self, task: &v1::Task) -> Option<u64> {
         let node = self.node_of(task).filter(|node| node.state() == NodeState::Down)?;
         let silent_since_ms = node.state_changed_ms.saturating_sub(SILENT_BEFORE_DOWN_MS);

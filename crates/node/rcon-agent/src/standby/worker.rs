@@ -12,16 +12,18 @@ use rcon_types::{Backoff, Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-use super::{sender::Sender, wire};
+use super::{last_snapshot::Requests, sender::Sender, set_aside, wire};
 use crate::limits::{REPLICA_LONG_RETRY, REPLICA_PATIENCE, REPLICA_RETRY};
 
 pub(super) struct Worker {
+    pub(super) leases: Arc<super::Leases>,
     pub(super) engine: Engine,
     pub(super) ledger: Arc<Ledger>,
     pub(super) peers: Peers,
     /// They remove the containers of finished tasks with a volume.
     pub(super) volumes: Volumes,
     pub(super) inventory: VolumeInventory,
+    pub(super) requests: Requests,
 }
 
 impl Worker {
@@ -30,10 +32,19 @@ impl Worker {
         let (action, superseded) = (progress.order.action(), progress.superseded.clone());
         let replication = progress.order.replication.clone().unwrap_or_default();
         let interval = Duration::from_millis(wire::parse_settings(&replication).interval_ms).max(REPLICA_POLL);
+        let interval = if replication.awaits_scrub { interval.min(crate::limits::SCRUB_REPAIR_INTERVAL) } else { interval };
         let mut sender = Sender::new(&self.engine, &self.peers, self.ledger.replica_orders(), &replication, &superseded);
         let (mut backoff, mut failing_since) = (Backoff::new(REPLICA_RETRY.0, REPLICA_RETRY.1), None);
+        if action == ReplicaAction::Promote {
+            superseded.run_until_cancelled(self.leases.until_expired(id, &replication)).await;
+        }
         while !superseded.is_cancelled() {
             let (begun, was_done) = (Instant::now(), progress.done);
+            let lock = if !was_done || action == ReplicaAction::Serve { Some(self.ledger.replica_orders().lock(id).await) } else { None };
+            // The volumes may have been sealed in a later step meanwhile, which this order must not undo.
+            if superseded.is_cancelled() {
+                return;
+            }
             let outcome = match action {
                 _ if !was_done => Box::pin(self.apply(&progress.order, &replication, &mut sender)).await,
                 ReplicaAction::Serve if replication.standby().is_none() => Ok(()),
@@ -46,6 +57,7 @@ impl Worker {
                 }
                 _ => return superseded.cancelled().await,
             };
+            drop(lock);
             let pause = match outcome {
                 Ok(()) => {
                     if !was_done || progress.failure.is_some() {
@@ -58,7 +70,7 @@ impl Worker {
                 }
                 Err(failure) => {
                     // A long conversion is not tried twice while its tasks are stopped.
-                    let is_conversion = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert);
+                    let is_conversion = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert | ReplicaAction::SetAside);
                     let since = failing_since.get_or_insert(if is_conversion { begun } else { Instant::now() });
                     let is_lasting = since.elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
                     if is_lasting && progress.failure.is_none() {
@@ -91,6 +103,8 @@ impl Worker {
         match action {
             ReplicaAction::Wait => return Ok(()),
             ReplicaAction::Discard => return Ok(engine.discard_replica(id).await?),
+            // The image keeps its term, by which the check tells that its volumes are obsolete.
+            ReplicaAction::SetAside => return Box::pin(set_aside::run(engine, &self.volumes, replication, &info.volumes)).await,
             ReplicaAction::Convert | ReplicaAction::Receive => engine.create_replica(id, settings.size_bytes).await?,
             _ => {}
         }
@@ -107,7 +121,7 @@ impl Worker {
             ReplicaAction::Revert => engine.revert_volumes(id).await?,
             ReplicaAction::Serve => return Ok(engine.unseal_replica(id).await?),
             ReplicaAction::HandOver => return Box::pin(sender.send(true)).await,
-            ReplicaAction::Receive | ReplicaAction::Wait | ReplicaAction::Discard => return Ok(()),
+            ReplicaAction::Receive | ReplicaAction::Wait | ReplicaAction::Discard | ReplicaAction::SetAside => return Ok(()),
         }
         self.inventory.publish().await;
         Ok(())

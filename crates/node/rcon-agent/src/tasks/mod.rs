@@ -7,12 +7,14 @@
 //! started is stored apart ([`StartMarkers`]), because it must outlive the container. Until a manager has confirmed the ledger, nothing
 //! is created, started for the first time, stopped on request or removed.
 
+mod action;
 mod background;
 mod certificate;
 mod checks;
 mod executor;
 mod in_flight;
 mod inputs;
+mod interruption;
 mod markers;
 mod occupancy;
 mod readiness;
@@ -30,7 +32,7 @@ mod traffic;
 mod worker;
 
 pub use executor::TaskFiles;
-pub use inputs::{Answer, Assigned, Assignment, Observed, PostStart, Reply, VolumeCheck};
+pub use inputs::{Answer, Assigned, Assignment, HostState, Observed, PostStart, Reply, VolumeCheck};
 pub use markers::{StartMarkers, Started};
 pub use runner::Runner;
 pub use secret_files::SecretFiles;

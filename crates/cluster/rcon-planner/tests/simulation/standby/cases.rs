@@ -17,17 +17,22 @@ impl World {
 
     /// Lets 80 seconds pass.
     #[track_caller]
-    fn expect(&mut self, writers: &[u16], roles: (u16, u16)) {
+    pub(super) fn expect(&mut self, writers: &[u16], roles: (u16, u16)) {
         (0..80).try_for_each(|_| self.step(false)).unwrap();
         assert_eq!((&self.writers()[..], self.roles()), (writers, roles), "{}", self.describe());
     }
 
     #[track_caller]
-    fn expect_problem(&self, text: &str) {
+    pub(super) fn expect_problem(&self, text: &str) {
         assert!(self.standbys().views()[0].problem.contains(text), "{}", self.describe());
     }
 
-    fn set_availability(&mut self, number: u16, availability: Availability) {
+    #[track_caller]
+    pub(super) fn expect_no_problem(&self) {
+        assert_eq!(self.standbys().views()[0].problem, "", "{}", self.describe());
+    }
+
+    pub(super) fn set_availability(&mut self, number: u16, availability: Availability) {
         self.log.edit_node(number, |node| node.set_availability(availability));
     }
 
@@ -68,6 +73,20 @@ fn a_silent_primary_is_replaced_only_with_a_confirmation_and_its_copy_is_kept() 
     world.remove_volume(1);
     world.expect(&[2], (2, 3));
     assert_eq!(world.images(), [2, 3]);
+}
+
+#[test]
+fn the_task_after_a_promotion_has_no_restart_delay() {
+    let mut world = World::new(0, database(true).restart(|policy| policy.delay_ms = Some(3_600_000)));
+    world.expect(&[1], (1, 2));
+    // The restart finds no node, so it is the task that runs on the standby.
+    world.set_availability(1, Availability::Pause);
+    world.power_off(1);
+    world.heal(1);
+    world.expect(&[], (1, 2));
+    world.promote(Default::default()).unwrap();
+    (0..80).try_for_each(|_| world.step(false)).unwrap();
+    assert_eq!(world.writers(), [2], "{}", world.describe());
 }
 
 #[test]
@@ -315,9 +334,8 @@ fn a_drain_replaces_a_standby_that_cannot_take_over() {
     world.expect_problem("cannot take over: it is drained");
     world.set_availability(3, Availability::Pause);
     world.set_availability(1, Availability::Drain);
-    world.expect(&[], (1, 2));
+    world.expect(&[1], (1, 2));
     world.expect_problem("node h2 cannot take it");
-    assert!(world.pending_reason().contains("wait until the volume has moved to its standby"), "{}", world.describe());
     world.set_availability(3, Availability::Active);
     world.expect(&[3], (3, 1));
 }
@@ -329,7 +347,7 @@ fn a_drain_does_not_part_the_volumes_of_a_slot() {
     world.log.change(ServiceChange::Update, spec.into());
     world.expect(&[1], (1, 2));
     world.set_availability(1, Availability::Drain);
-    world.expect(&[], (1, 2));
+    world.expect(&[1], (1, 2));
     world.expect_problem("also needs volume `seed`");
     world.set_availability(1, Availability::Active);
     world.expect(&[1], (1, 2));
