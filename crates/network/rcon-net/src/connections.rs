@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn a_connection_whose_peer_no_longer_acknowledges_is_left_out() {
         let message = |retransmits: u8| {
-            let mut body = vec![0; MESSAGE_BYTES];
+            let mut body = [0; MESSAGE_BYTES];
             (body[0], body[1], body[WRITE_QUEUE]) = (libc::AF_INET as u8, ESTABLISHED, 9);
             [&body[..], &8_u16.to_ne_bytes(), &INFO.to_ne_bytes(), &[ESTABLISHED, 0, retransmits, 0]].concat()
         };
