@@ -275,8 +275,9 @@ impl World {
     }
 
     pub fn carry_out<A>(&mut self, decision: Decision<A>) -> A {
-        let old = self.record();
-        let failed_over = |new: &v1::Replication| old.filter(|old| old.term != new.term && old.last_failover != new.last_failover);
+        let failed_over = |new: &v1::Replication| {
+            self.log.state.replication(new.id).filter(|old| old.term != new.term && old.last_failover != new.last_failover)
+        };
         if let Some(term) = decision.edit.replications.iter().find_map(failed_over).map(|old| old.term) {
             (self.left, self.failovers) = (term, self.failovers + 1);
         }
