@@ -67,7 +67,7 @@ impl Fault {
 }
 
 #[test]
-#[ignore = "takes a quarter of an hour; `./dev test --all` runs it"]
+#[ignore = "takes about ten minutes; `./dev test --all` runs it"]
 fn postgresql_through_30_seeded_faults_has_no_two_terms_acknowledging_at_once() {
     let Some(postgres) = Workload::Postgres.find_or_skip().filter(|_| machine_can() && Standby::is_supported()) else { return };
     let seed = seed();

@@ -103,7 +103,7 @@ impl Leases {
         }
     }
 
-    /// Returns when no lease that this node has granted stands in the way of a promotion. The order must be to promote already.
+    /// Returns when the leases that this node has granted have expired. The order must be to promote already.
     pub(super) async fn until_expired(&self, id: u64, replication: &v1::Replication) {
         let wait_ms = self.grants.locked().entry(id).or_insert_with(|| Grants::new(self.now_ms())).wait_ms(replication, self.now_ms());
         sleep(Duration::from_millis(wait_ms)).await;
