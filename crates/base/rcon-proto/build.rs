@@ -3,10 +3,15 @@
 use std::{error::Error, fs, path::PathBuf};
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 24] = [
+const SECRET: [&str; 29] = [
     "Alerting",
     "UpdateAlertsRequest",
     "BackupKeys",
+    "BackupRepository",
+    "BackUpTask",
+    "RepositoryAccess",
+    "RepositoryLocation",
+    "RepositoryLogin",
     "BuildHead",
     "Cluster",
     "JoinToken",

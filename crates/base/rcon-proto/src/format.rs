@@ -32,7 +32,7 @@ mod tests {
             position += 1;
         }
         assert_eq!(
-            fields, 572,
+            fields, 592,
             "a manager of the previous format drops a new field, and then has another state: make `rcon_state::migrate` refuse or clear \
              the field before the migration, and then update this number"
         );

@@ -31,45 +31,25 @@ impl fmt::Debug for v1::JoinToken {
 }
 
 /// Writes nothing but the name of a message whose point is its secret.
-fn name_alone(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
-    f.debug_struct(name).finish_non_exhaustive()
+macro_rules! names_alone {
+    ($($message:ident),*) => {$(
+        impl fmt::Debug for v1::$message {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.debug_struct(stringify!($message)).finish_non_exhaustive()
+            }
+        }
+    )*};
 }
-
-impl fmt::Debug for v1::Alerting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "Alerting")
-    }
-}
-impl fmt::Debug for v1::UpdateAlertsRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "UpdateAlertsRequest")
-    }
-}
-impl fmt::Debug for v1::GetJoinTokenResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "GetJoinTokenResponse")
-    }
-}
-impl fmt::Debug for v1::UpdateClusterResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "UpdateClusterResponse")
-    }
-}
-impl fmt::Debug for v1::GetUnlockKeyResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "GetUnlockKeyResponse")
-    }
-}
-impl fmt::Debug for v1::RotateAuthorityRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "RotateAuthorityRequest")
-    }
-}
-impl fmt::Debug for v1::SwarmUnlockRequest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        name_alone(f, "SwarmUnlockRequest")
-    }
-}
+names_alone!(
+    Alerting,
+    UpdateAlertsRequest,
+    GetJoinTokenResponse,
+    UpdateClusterResponse,
+    GetUnlockKeyResponse,
+    RotateAuthorityRequest,
+    SwarmUnlockRequest
+);
+names_alone!(BackupRepository, BackUpTask, RepositoryAccess, RepositoryLocation, RepositoryLogin);
 impl fmt::Debug for v1::SwarmInitRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SwarmInitRequest").field("advertise_addr", &self.advertise_addr).finish_non_exhaustive()
