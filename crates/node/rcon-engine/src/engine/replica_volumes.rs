@@ -27,7 +27,7 @@ use crate::{
     },
     error::EngineError,
     overlay::release,
-    replica::{Contents, State, bind, is_mounted},
+    replica::{Contents, State, bind, forget_volumes, is_mounted},
     store::Change,
     volume::{
         VolumePaths, VolumeRecord, VolumeRequest, copy::clone_content, covers_files, exchange, is_empty, is_mount_point, mount_below,
@@ -191,7 +191,7 @@ impl Inner {
 /// These block.
 impl VolumePaths {
     /// The caller holds the lock for changes of volumes. A failure is retried by the upkeep.
-    fn attach(&self, contents: &Contents) -> Result<(), EngineError> {
+    pub(super) fn attach(&self, contents: &Contents) -> Result<(), EngineError> {
         let attached = self.follow_state(contents);
         record(&mut contents.replica.info.locked().mount_error, &attached);
         attached
@@ -278,7 +278,10 @@ impl VolumePaths {
 
     fn commit_in(&self, contents: &Contents, names: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
         names.iter().try_for_each(|name| self.marks(name).set_replica(Some(contents.replica.id)))?;
-        contents.commit(|state| (state.volumes, state.duplicated) = (&state.volumes | names, &state.duplicated | names))
+        contents.commit(|state| {
+            forget_volumes(&mut state.history, names);
+            (state.volumes, state.duplicated) = (&state.volumes | names, &state.duplicated | names);
+        })
     }
 
     fn copy_out(&self, contents: &Contents, names: &BTreeSet<VolumeName>) -> Result<(), EngineError> {

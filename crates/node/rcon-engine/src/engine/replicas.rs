@@ -12,7 +12,7 @@ use crate::{
     archive::{ArchiveInput, ArchiveOutput, output},
     engine::{Engine, Inner, blocking, replica_repair::record_failed_stream},
     error::EngineError,
-    replica::{self, Contents, IncomingSnapshot, Replica, ReplicaInfo, ReplicaSettings, ReplicaSnapshot},
+    replica::{self, Contents, HistoryEntry, IncomingSnapshot, Outgoing, Replica, ReplicaInfo, ReplicaSettings, ReplicaSnapshot},
 };
 
 impl Engine {
@@ -125,12 +125,21 @@ impl Engine {
     /// A snapshot as a stream: an increment if the replica has one of `at_standby`. It is whole only if it ends with an empty piece.
     #[must_use]
     pub fn send_snapshot(&self, id: u64, snapshot: ReplicaSnapshot, at_standby: Vec<ReplicaSnapshot>) -> ArchiveOutput {
+        self.send_stream(id, Outgoing::Snapshot(snapshot, at_standby))
+    }
+
+    /// The same for an entry of the history, to a standby that also has these `entries`.
+    #[must_use]
+    pub fn send_history(&self, id: u64, entry: HistoryEntry, at_standby: Vec<ReplicaSnapshot>, entries: Vec<u32>) -> ArchiveOutput {
+        self.send_stream(id, Outgoing::Entry(entry, at_standby, entries))
+    }
+
+    fn send_stream(&self, id: u64, outgoing: Outgoing) -> ArchiveOutput {
         let (inner, (pieces, stream)) = (self.inner.clone(), output());
         self.inner.tasks.spawn(rcon_spawn::boxed(async move {
             let send = async {
                 let contents = inner.open_replica(id).await?;
-                let parent = contents.replica.info().snapshots.into_iter().rfind(|own| at_standby.contains(own));
-                replica::send(&contents, &snapshot, parent.as_ref(), &pieces, &inner.stopping).await
+                replica::send(&contents, &outgoing, &pieces, &inner.stopping).await
             };
             let last = send.await.map(|()| Bytes::new());
             // The reader may have gone.
@@ -163,7 +172,8 @@ impl Engine {
             on(&contents, Contents::sweep).await?;
             // The snapshot may fit all the same.
             let _ = on(&contents, move |contents| contents.replica.image.grow(size_bytes, 0)).await;
-            let stored = match replica::receive(&contents, stream, &inner.stopping).await.and_then(|()| check()) {
+            let received = replica::receive(&contents, contents.snapshots(), replica::room_for_snapshot, stream, &inner.stopping).await;
+            let stored = match received.and_then(|()| check()) {
                 Ok(()) => on(&contents, |contents| contents.accept(incoming)).await,
                 failed => failed,
             };
@@ -210,11 +220,10 @@ impl Inner {
     }
 
     pub(super) async fn open_replica(&self, id: u64) -> Result<Contents, EngineError> {
-        let missing = || EngineError::replica("this node does not have the volume's image");
-        let replica = self.volumes.replicas.get(id).ok_or_else(missing)?;
+        let replica = self.volumes.replicas.get(id).ok_or_else(missing_image)?;
         let lock = replica.lock().await;
         if !self.volumes.replicas.contains(&replica) {
-            return Err(missing());
+            return Err(missing_image());
         }
         let contents = Contents::new(replica, lock);
         on(&contents, Contents::open).await?;
@@ -232,6 +241,10 @@ impl Inner {
         })
         .await
     }
+}
+
+pub(super) fn missing_image() -> EngineError {
+    EngineError::replica("this node does not have the volume's image")
 }
 
 /// Runs blocking work on a locked replica.

@@ -12,6 +12,7 @@ use rcon_types::{MutexExt, VolumeName};
 use tokio::sync::OwnedMutexGuard;
 
 use super::{
+    retention::forget_volumes,
     space::Space,
     state::{IncomingSnapshot, ReplicaSnapshot, State},
     table::Replica,
@@ -24,12 +25,23 @@ const STATE: &str = "state.json";
 #[derive(Clone)]
 pub(crate) struct Contents {
     pub(crate) replica: Arc<Replica>,
-    _lock: Arc<OwnedMutexGuard<()>>,
+    lock: Arc<OwnedMutexGuard<()>>,
 }
 
 impl Contents {
     pub(crate) fn new(replica: Arc<Replica>, lock: OwnedMutexGuard<()>) -> Self {
-        Self { replica, _lock: Arc::new(lock) }
+        Self { replica, lock: Arc::new(lock) }
+    }
+
+    /// Shares the lock of a stream that is being sent.
+    pub(crate) fn of_sender(replica: Arc<Replica>) -> Option<Self> {
+        let lock = replica.history.sender.locked().upgrade()?;
+        Some(Self { replica, lock })
+    }
+
+    /// Allows [`Self::of_sender`]. The caller changes nothing from then on.
+    pub(super) fn share_lock(&self) {
+        *self.replica.history.sender.locked() = Arc::downgrade(&self.lock);
     }
 
     /// Mounts the image if necessary, and reads its state.
@@ -41,7 +53,9 @@ impl Contents {
             fs::create_dir(self.snapshots()).map_err(EngineError::io("make", self.snapshots()))?;
             self.sync()?;
         }
-        self.state()
+        let state = self.state()?;
+        state.rolled_back.map_or(Ok(()), |step| self.finish_rollback(step))?;
+        Ok(state)
     }
 
     /// Reads the state, and updates what is shown of the replica.
@@ -52,7 +66,9 @@ impl Contents {
         // What was read may not be on disk then.
         self.check_writable()?;
         state.snapshots.retain(|snapshot| !matches!(self.snapshot(snapshot).try_exists(), Ok(false)));
+        state.history.retain(|entry| !matches!(self.replica.entry_path(entry.id).try_exists(), Ok(false)));
         let mut info = self.replica.info.locked();
+        (info.history, info.deployed) = (state.history.clone(), state.deployed.clone());
         (info.settings, info.sealed, info.emptied) = (state.settings, state.sealed, state.emptied);
         (info.volumes, info.snapshots) = (state.volumes.clone(), state.snapshots.clone());
         Ok(state)
@@ -87,6 +103,10 @@ impl Contents {
     /// Deletes the files of a volume that was removed.
     pub(crate) fn remove_volume(&self, name: &VolumeName) -> Result<(), EngineError> {
         self.commit(|state| {
+            // A sealed primary becomes the standby.
+            if !state.sealed {
+                forget_volumes(&mut state.history, &[name.clone()].into());
+            }
             if state.volumes.remove(name) && state.volumes.is_empty() {
                 (state.emptied, state.sealed) = (true, false);
             }
@@ -104,7 +124,7 @@ impl Contents {
         } else if !btrfs::is_read_only(&live).map_err(EngineError::io("read", &live))? {
             remainders.extend(entries(&live)?.into_iter().filter(|path| state.volumes.iter().all(|name| self.volume(name) != *path)));
         }
-        self.delete(&remainders)
+        self.delete(&remainders).and(self.sweep_history())
     }
 
     /// Deletes the snapshots of a primary but one. It writes no file, and so works in a full image.
@@ -190,12 +210,7 @@ impl Contents {
     /// Makes the volumes of a snapshot live. The image has none.
     pub(crate) fn promote(&self, snapshot: &ReplicaSnapshot) -> Result<(), EngineError> {
         self.sweep()?;
-        for path in snapshot.volumes.iter().map(|name| self.snapshot(snapshot).join(name.as_str())) {
-            // A symbolic link from another node would have a directory of this host mounted.
-            if !fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) {
-                return Err(EngineError::io("promote", path)(io::ErrorKind::NotADirectory.into()));
-            }
-        }
+        check_directories(&self.snapshot(snapshot), &snapshot.volumes)?;
         btrfs::snapshot(&self.snapshot(snapshot), &self.live()).map_err(EngineError::io("create", self.live()))?;
         self.commit(|state| (state.volumes, state.sealed) = (snapshot.volumes.clone(), false))
     }
@@ -203,20 +218,20 @@ impl Contents {
     /// Lets a received snapshot replace the earlier ones.
     pub(crate) fn accept(&self, incoming: IncomingSnapshot) -> Result<(), EngineError> {
         let path = self.snapshot(&incoming.snapshot);
-        if path.is_symlink() || !path.is_dir() || !btrfs::is_read_only(&path).unwrap_or(false) {
-            return Err(EngineError::replica("the stream did not contain the announced snapshot"));
-        }
+        check_received(&path)?;
         self.sync()?;
         self.commit(|state| (state.snapshots, state.labels) = (vec![incoming.snapshot], incoming.labels))?;
         // Only a full snapshot shares no block with the earlier ones.
         if self.replica.info().is_damaged && btrfs::subvolume(&path).is_ok_and(|found| found.parent_uuid == [0; 16]) {
+            // The history may have the bad blocks too, and is sent again.
+            self.commit(|state| state.history.clear())?;
             self.replica.has_tried_repair.store(true, Ordering::Relaxed);
             self.replica.set_verdict(None);
         }
         Ok(())
     }
 
-    pub(super) fn snapshots(&self) -> PathBuf {
+    pub(crate) fn snapshots(&self) -> PathBuf {
         self.root().join("snapshots")
     }
 
@@ -228,12 +243,12 @@ impl Contents {
         &self.replica.image.mount_point
     }
 
-    fn live(&self) -> PathBuf {
+    pub(super) fn live(&self) -> PathBuf {
         self.root().join("live")
     }
 
     /// A file that is already open for writing would stay writable, and its later writes would be in no snapshot.
-    fn make_read_only(&self, volumes: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
+    pub(super) fn make_read_only(&self, volumes: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
         self.set_read_only(true)?;
         let checked = volumes.iter().try_for_each(|name| refuse_writers(name, &self.volume(name)));
         checked.or_else(|refusal| self.set_read_only(false).and(Err(refusal)))
@@ -250,13 +265,13 @@ impl Contents {
         Ok(())
     }
 
-    fn write(&self, state: &State) -> Result<(), EngineError> {
+    pub(super) fn write(&self, state: &State) -> Result<(), EngineError> {
         let path = self.root().join(STATE);
         let bytes = serde_json::to_vec(state).map_err(io::Error::from);
         bytes.and_then(|bytes| Replace::file(&path).write(&bytes)).map_err(EngineError::io("write to", &path))
     }
 
-    fn delete(&self, paths: &[PathBuf]) -> Result<(), EngineError> {
+    pub(super) fn delete(&self, paths: &[PathBuf]) -> Result<(), EngineError> {
         for path in paths {
             // A subvolume with nested ones can only be removed file by file.
             let removed = btrfs::remove(path).or_else(|_| fs::remove_file(path)).or_else(|_| remove_tree(path));
@@ -266,7 +281,21 @@ impl Contents {
     }
 }
 
-fn entries(directory: &Path) -> Result<Vec<PathBuf>, EngineError> {
+pub(super) fn check_received(path: &Path) -> Result<(), EngineError> {
+    if path.is_symlink() || !path.is_dir() || !btrfs::is_read_only(path).unwrap_or(false) {
+        return Err(EngineError::replica("the stream did not contain the announced snapshot"));
+    }
+    Ok(())
+}
+
+/// A symbolic link from another node would have a directory of this host mounted.
+pub(super) fn check_directories(snapshot: &Path, volumes: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
+    let mut paths = volumes.iter().map(|name| snapshot.join(name.as_str()));
+    let other = paths.find(|path| !fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()));
+    other.map_or(Ok(()), |path| Err(EngineError::io("use", path)(io::ErrorKind::NotADirectory.into())))
+}
+
+pub(super) fn entries(directory: &Path) -> Result<Vec<PathBuf>, EngineError> {
     let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     paths.map_err(EngineError::io("read", directory))
 }

@@ -7,14 +7,18 @@
 //! | `<id>/state.json` | [`State`], inside the mounted image |
 //! | `<id>/live/<volume>` | the files of a volume, bound to its `_data`; `live` is one subvolume |
 //! | `<id>/snapshots/` | read-only snapshots of `live`, and the root directory of `btrfs receive` |
+//! | `<id>/history/` | the entries of the history, and the next `live` during a rollback |
 //!
 //! The state decides what counts, so replacing it commits an operation. Whatever it does not list is a remainder, and is deleted.
 
 mod contents;
+mod history;
 mod image;
 mod loop_device;
+mod mirror;
 mod modes;
 mod programs;
+mod retention;
 mod scrub;
 mod space;
 mod state;
@@ -23,10 +27,13 @@ mod transfer;
 mod zeros;
 
 pub(crate) use contents::Contents;
+pub(crate) use history::unknown_entry;
 pub(crate) use image::{bind, has_image, is_mounted};
 pub use programs::replica_support;
+pub(crate) use retention::forget_volumes;
+pub use retention::{HistoryEntry, SnapshotReason};
 pub(crate) use scrub::scrub;
 pub(crate) use state::State;
 pub use state::{IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot};
 pub(crate) use table::{Replica, Replicas};
-pub(crate) use transfer::{receive, send};
+pub(crate) use transfer::{Outgoing, receive, room_for_snapshot, send};

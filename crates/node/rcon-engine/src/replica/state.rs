@@ -8,6 +8,8 @@ use std::{
 use rcon_types::VolumeName;
 use serde::{Deserialize, Serialize};
 
+use super::retention::HistoryEntry;
+
 /// What the cluster has last ordered for a replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSettings {
@@ -17,6 +19,11 @@ pub struct ReplicaSettings {
     pub size_bytes: u64,
     /// The time between two snapshots.
     pub interval_ms: u64,
+    /// The image is only for its history.
+    #[serde(default)]
+    pub without_standby: bool,
+    /// How many hourly entries are kept, unless that is the default.
+    pub hourly_snapshots: Option<u32>,
 }
 
 /// A complete, read-only and synced snapshot.
@@ -57,6 +64,12 @@ pub struct ReplicaInfo {
     pub volumes: BTreeSet<VolumeName>,
     /// The oldest first.
     pub snapshots: Vec<ReplicaSnapshot>,
+    /// The oldest first.
+    pub history: Vec<HistoryEntry>,
+    /// When this process has last deleted or refused an entry for lack of space. 0: never.
+    pub history_cut_ms: u64,
+    /// For each service, a hash of what its last task ran.
+    pub deployed: BTreeMap<String, u64>,
     /// The volumes are read-only, and equal to the newest snapshot.
     pub sealed: bool,
     /// Its last volume was removed, and no order has come since.
@@ -87,6 +100,12 @@ pub(crate) struct State {
     pub(crate) settings: Option<ReplicaSettings>,
     pub(crate) volumes: BTreeSet<VolumeName>,
     pub(crate) snapshots: Vec<ReplicaSnapshot>,
+    #[serde(default)]
+    pub(crate) history: Vec<HistoryEntry>,
+    #[serde(default)]
+    pub(crate) deployed: BTreeMap<String, u64>,
+    /// The step of the last rollback.
+    pub(crate) rolled_back: Option<(u64, u64)>,
     pub(crate) sealed: bool,
     pub(crate) emptied: bool,
     /// The number of the last snapshot that was taken here.

@@ -3,7 +3,7 @@
 //! An empty piece ends a stream, and is sent only when `btrfs send` has succeeded. The exit code of `btrfs receive` is not relied on
 //! to tell that a stream was cut.
 
-use std::{io, process::Stdio, sync::atomic::Ordering};
+use std::{io, path::PathBuf, process::Stdio, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use tokio::{
@@ -18,8 +18,10 @@ use super::{
     contents::Contents,
     modes::{self, COMMAND_HEADER_BYTES, END, OwnerChanges, STREAM_HEADER_BYTES},
     programs,
+    retention::{HistoryEntry, SnapshotReason},
     space::Space,
     state::ReplicaSnapshot,
+    table::Replica,
 };
 use crate::{
     archive::ArchiveInput,
@@ -32,27 +34,49 @@ const PIECE_BYTES: usize = 64 << 10;
 /// How much of a program's messages is kept.
 const MESSAGE_BYTES: u64 = 4096;
 
-/// Sends a snapshot, or its difference from `parent`, without the final piece.
+/// What to send, and what the standby has.
+pub(crate) enum Outgoing {
+    Snapshot(ReplicaSnapshot, Vec<ReplicaSnapshot>),
+    Entry(HistoryEntry, Vec<ReplicaSnapshot>, Vec<u32>),
+}
+
+impl Outgoing {
+    /// Its path, and the path and time of its parent. That of an entry is the nearest in time, so that the two share most blocks.
+    fn locate(&self, contents: &Contents) -> (PathBuf, Option<(PathBuf, u64)>) {
+        let ((Self::Snapshot(_, at_standby) | Self::Entry(_, at_standby, _)), info) = (self, contents.replica.info());
+        let shared = info.snapshots.iter().rfind(|own| at_standby.contains(own)).map(|own| (contents.snapshot(own), own.taken_ms));
+        match self {
+            Self::Snapshot(snapshot, _) => (contents.snapshot(snapshot), shared),
+            Self::Entry(entry, _, ids) => {
+                let related = info.history.iter().filter(|own| ids.contains(&own.id) && own.reason != SnapshotReason::Restore);
+                let parents = shared.into_iter().chain(related.map(|own| (contents.replica.entry_path(own.id), own.taken_ms)));
+                (contents.replica.entry_path(entry.id), parents.min_by_key(|(_, taken_ms)| taken_ms.abs_diff(entry.taken_ms)))
+            }
+        }
+    }
+}
+
+/// Sends a snapshot, or its difference from a parent, without the final piece.
 ///
 /// An increment can have the holes of a sparse file as zeros, which would fill the standby's disk; a full stream omits them. So an
 /// increment fails once it is longer than the image's contents, and the next call sends everything.
 pub(crate) async fn send(
     contents: &Contents,
-    snapshot: &ReplicaSnapshot,
-    parent: Option<&ReplicaSnapshot>,
+    outgoing: &Outgoing,
     pieces: &mpsc::Sender<Result<Bytes, EngineError>>,
     stopping: &CancellationToken,
 ) -> Result<(), EngineError> {
-    let path = contents.snapshot(snapshot);
+    let ((path, parent), replica) = (outgoing.locate(contents), &contents.replica);
+    contents.share_lock();
     let mut command = btrfs("send")?;
-    let (needs_full_send, mut limit) = (&contents.replica.needs_full_send, u64::MAX);
-    let mut owners = OwnerChanges::default();
+    let needs_full_send = if matches!(outgoing, Outgoing::Entry(..)) { &replica.history.needs_full_send } else { &replica.needs_full_send };
+    let (mut owners, mut limit) = (OwnerChanges::default(), u64::MAX);
     if !needs_full_send.swap(false, Ordering::Relaxed)
-        && let Some(parent) = parent
+        && let Some((parent, taken_ms)) = parent
     {
-        command.arg("-p").arg(contents.snapshot(parent));
+        command.arg("-p").arg(parent);
         // An earlier version may have sent the parent without those bits.
-        owners.may_clear_bits = parent.taken_ms < contents.replica.opened_ms;
+        owners.may_clear_bits = taken_ms < contents.replica.opened_ms;
         let replica = contents.replica.clone();
         let measured = rcon_spawn::blocking(move || replica.image.space()).await;
         let used = measured.map_err(|error| EngineError::replica(error.to_string()))??.used;
@@ -95,10 +119,16 @@ pub(crate) async fn send(
     supervise(child, copy, contents, stopping).await
 }
 
-/// Writes a stream into the directory of snapshots, and grows the image meanwhile. The program can reach no other directory.
-pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopping: &CancellationToken) -> Result<(), EngineError> {
+/// Writes a stream into a directory, and calls `check_room` meanwhile. The program can reach no other directory.
+pub(crate) async fn receive(
+    contents: &Contents,
+    directory: PathBuf,
+    check_room: fn(&Replica) -> Result<(), EngineError>,
+    mut pieces: ArchiveInput,
+    stopping: &CancellationToken,
+) -> Result<(), EngineError> {
     let mut command = btrfs("receive")?;
-    command.args(["-e", "--chroot"]).arg(contents.snapshots()).stdin(Stdio::piped());
+    command.args(["-e", "--chroot"]).arg(directory).stdin(Stdio::piped());
     let mut child = command.spawn().map_err(EngineError::io("run", "btrfs"))?;
     let (input, mut room) = (child.stdin.take(), Ok(()));
     let copy = async {
@@ -115,7 +145,7 @@ pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopp
             unchecked += piece.len();
             if unchecked >= REPLICA_CHECK_BYTES {
                 let replica = contents.replica.clone();
-                room = rcon_spawn::blocking(move || replica.image.make_room(Space::allows_receiving)).await.ok()?;
+                room = rcon_spawn::blocking(move || check_room(&replica)).await.ok()?;
                 room.as_ref().ok()?;
                 unchecked = 0;
             }
@@ -123,6 +153,11 @@ pub(crate) async fn receive(contents: &Contents, mut pieces: ArchiveInput, stopp
     };
     let received = supervise(child, copy, contents, stopping).await;
     room.and(received)
+}
+
+/// Grows the image if that is due. Blocks.
+pub(crate) fn room_for_snapshot(replica: &Replica) -> Result<(), EngineError> {
+    replica.image.make_room(Space::allows_receiving)
 }
 
 pub(super) fn btrfs(verb: &str) -> Result<Command, EngineError> {
