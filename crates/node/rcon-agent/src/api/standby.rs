@@ -46,6 +46,11 @@ impl StandbyHandler for StandbyService {
         reply(receiver.receive(head, caller, confirmed_upload(pieces, data)).await.map(|()| v1::ReceiveSnapshotResponse {}))
     }
 
+    async fn mirror_history(&self, request: Request<v1::MirrorHistoryRequest>) -> Reply<v1::MirrorHistoryResponse> {
+        let (receiver, caller) = self.admit(&request).await?;
+        reply(receiver.mirror(request.into_inner(), caller).await)
+    }
+
     async fn renew_lease(&self, request: Request<v1::RenewLeaseRequest>) -> Reply<v1::RenewLeaseResponse> {
         let (_, members, leases) = self.0.get().ok_or_else(starting)?;
         let node = match caller(&request)? {

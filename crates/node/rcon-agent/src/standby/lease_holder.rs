@@ -194,6 +194,7 @@ impl Holder<'_> {
 
     fn is_working_primary(&self, order: &v1::ReplicaOrder) -> bool {
         matches!(order.action(), ReplicaAction::Serve | ReplicaAction::HandOver)
+            && order.replication.as_ref().is_some_and(|replication| replication.wants_standby() || replication.standby().is_some())
             && self.worker.engine.replica(self.id).is_some_and(|image| !image.is_broken)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The managers decide which node is the primary. The rules by which a node refuses an order are in `rcon_proto::replication`.
 
+mod history;
 mod images;
 mod last_snapshot;
 mod lease_holder;
@@ -24,10 +25,12 @@ use rcon_operations::Volumes;
 use rcon_session::replica_orders::Progress;
 use rcon_spawn::BoxFuture;
 
+pub(crate) use self::history::{run_snapshot_task, take_before_start};
 pub(crate) use self::last_snapshot::LastSnapshots;
 pub(crate) use self::leases::{Leases, Stopping};
 pub(crate) use self::receiver::Receiver;
 pub(crate) use self::verifier::Verifier;
+pub(crate) use self::wire::history_entry;
 use self::worker::Worker;
 
 /// Follows the managers' orders, for ever.
@@ -46,6 +49,7 @@ pub(crate) async fn run(leases: Arc<Leases>, volumes: Volumes, inventory: Volume
     tokio::join!(
         Box::pin(reports::run(&worker.engine, &worker.ledger, worker.peers.members())),
         dispatch(&worker),
+        Box::pin(history::take_hourly(&worker.engine)),
         Box::pin(last_snapshot::run(last, &worker.requests)),
         Box::pin(read_only::run(&worker.engine, worker.ledger.replica_orders()))
     );

@@ -23,8 +23,11 @@ impl Receiver {
     }
 
     pub(crate) async fn receive(&self, head: v1::StandbyHead, caller: NodeId, upload: Upload) -> Result<(), Failure> {
-        let v1::StandbyHead { id, snapshot, size_bytes, labels } = head;
+        let v1::StandbyHead { id, snapshot, size_bytes, labels, history } = head;
         let (Progress { order, superseded, .. }, snapshot) = (self.admit(id, caller)?, snapshot.unwrap_or_default());
+        if let Some(entry) = history.as_ref().map(wire::parse_entry).transpose()? {
+            return with_queue(upload, |stream| self.engine.receive_history(id, wire::parse_term(snapshot.term), entry, stream)).await;
+        }
         let labels = labels.into_iter().map(|(name, own)| (name, own.labels)).collect();
         let incoming = IncomingSnapshot { snapshot: wire::parse_snapshot(&snapshot)?, size_bytes, labels };
         let accepts: Box<dyn Fn(&ReplicaInfo) -> bool + Send + Sync> =
@@ -32,6 +35,15 @@ impl Receiver {
         with_queue(upload, |stream| self.engine.receive_snapshot(id, incoming, stream, accepts)).await?;
         self.ledger.replica_orders().report();
         Ok(())
+    }
+
+    pub(crate) async fn mirror(&self, request: v1::MirrorHistoryRequest, caller: NodeId) -> Result<v1::MirrorHistoryResponse, Failure> {
+        let v1::MirrorHistoryRequest { id, term, snapshots, deployed } = request;
+        self.admit(id, caller)?;
+        let history = snapshots.iter().map(wire::parse_entry).collect::<Result<_, _>>()?;
+        let accepts_more = self.engine.mirror_history(id, wire::parse_term(term), history, deployed).await?;
+        let snapshot_ids = self.engine.replica(id).unwrap_or_default().history.iter().map(|entry| entry.id).collect();
+        Ok(v1::MirrorHistoryResponse { snapshot_ids, accepts_more })
     }
 
     /// The order by which this node is the caller's standby, once it has been carried out. A stream replaces a broken image.

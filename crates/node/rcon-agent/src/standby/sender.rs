@@ -1,17 +1,24 @@
 //! The primary's side of the stream.
 
-use rcon_engine::{ArchiveOutput, Engine, ReplicaSnapshot};
+use std::{collections::BTreeMap, time::Duration};
+
+use rcon_engine::{ArchiveOutput, Engine, ReplicaInfo, ReplicaSnapshot};
 use rcon_membership::members::Member;
 use rcon_peers::client::Peers;
 use rcon_proto::v1::{self, standby_piece::Part};
 use rcon_rpc::{Channel, status_to_failure, tonic::Request, v1::standby_client::StandbyClient};
 use rcon_session::replica_orders::ReplicaOrders;
 use rcon_types::{Failure, FailureKind, VolumeName};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
 
 use super::wire;
+use crate::limits::{HISTORY_HAND_OVER, HISTORY_MOVE, HISTORY_RETRY};
 
 /// Pieces that may wait for the connection.
 const PIECES: usize = 8;
@@ -30,6 +37,8 @@ pub(super) struct Sender<'a> {
     failed_increments: u32,
     /// The last snapshot that the standby has got under this order, and what preceded it.
     last: Option<(ReplicaSnapshot, v1::StandbyHead)>,
+    /// When an entry of the history did not fit on the standby, or btrfs could not transfer it.
+    failed_entries: BTreeMap<u32, Instant>,
 }
 
 impl<'a> Sender<'a> {
@@ -40,7 +49,14 @@ impl<'a> Sender<'a> {
         replication: &'a v1::Replication,
         superseded: &'a CancellationToken,
     ) -> Self {
-        Self { engine, peers, orders, replication, superseded, failed_increments: 0, last: None }
+        Self { engine, peers, orders, replication, superseded, failed_increments: 0, last: None, failed_entries: BTreeMap::new() }
+    }
+
+    /// Sends a snapshot, and then entries of the history until the next snapshot is due.
+    pub(super) async fn serve(&mut self, interval: Duration) -> Result<(), Failure> {
+        Box::pin(self.send(false)).await?;
+        self.mirror(interval).await;
+        Ok(())
     }
 
     /// Takes a snapshot, and returns when the standby has it on disk. It takes none while the standby does not answer, and
@@ -48,6 +64,11 @@ impl<'a> Sender<'a> {
     pub(super) async fn send(&mut self, seal: bool) -> Result<(), Failure> {
         let id = self.replication.id;
         let (client, mut at_standby) = self.cancellable(Box::pin(self.connect())).await?;
+        if seal && !at_standby.is_empty() {
+            // Before the last snapshot, upon which the standby is promoted. After a move this image is deleted.
+            let limit = if self.replication.wants_standby() { HISTORY_HAND_OVER } else { HISTORY_MOVE };
+            let _ = timeout(limit, self.mirror(limit)).await;
+        }
         let begun = Instant::now();
         if let Some((last, head)) = self.last.clone()
             && !seal
@@ -76,6 +97,42 @@ impl<'a> Sender<'a> {
         (self.failed_increments, self.last) = (0, Some((snapshot.clone(), head)));
         self.acknowledge(&snapshot, begun);
         Ok(self.engine.prune_replica(id, snapshot).await?)
+    }
+
+    /// Begins no entry after `time`. A failure is none of the order: an older standby has no history.
+    async fn mirror(&mut self, time: Duration) {
+        let (id, superseded, mut mirrored) = (self.replication.id, self.superseded, Vec::new());
+        let image = self.engine.replica(id).unwrap_or_default();
+        let sent = Box::pin(self.send_history(&image, &mut mirrored, Instant::now() + time));
+        if let Some(Err(failure)) = superseded.run_until_cancelled(sent).await {
+            debug!(volumes = ?image.volumes, %failure, "could not send the history to the standby");
+        }
+        self.orders.note(id, |notes| notes.mirrored = image.history.iter().map(|entry| (entry.id, mirrored.contains(&entry.id))).collect());
+    }
+
+    async fn send_history(&mut self, image: &ReplicaInfo, mirrored: &mut Vec<u32>, end: Instant) -> Result<(), Failure> {
+        let (id, term, (mut client, at_standby)) = (self.replication.id, self.replication.term, self.connect().await?);
+        let (snapshots, deployed) = (image.history.iter().map(wire::history_entry).collect(), image.deployed.clone());
+        let answer = client.mirror_history(v1::MirrorHistoryRequest { id, term, snapshots, deployed }).await;
+        let answer = answer.map_err(status_to_failure)?.into_inner();
+        *mirrored = answer.snapshot_ids;
+        self.failed_entries.retain(|_, failed| failed.elapsed() < HISTORY_RETRY);
+        for entry in image.history.iter().rev().take_while(|_| answer.accepts_more && Instant::now() < end) {
+            if mirrored.contains(&entry.id) || self.failed_entries.contains_key(&entry.id) {
+                continue;
+            }
+            let snapshot = Some(v1::ReplicaSnapshot { term, ..Default::default() });
+            let head = v1::StandbyHead { id, snapshot, history: Some(wire::history_entry(entry)), ..Default::default() };
+            let stream = self.engine.send_history(id, entry.clone(), at_standby.clone(), mirrored.clone());
+            let sent = Box::pin(transfer(client.clone(), head, stream, self.orders)).await;
+            if let Err(failure @ Failure { kind: FailureKind::ResourceExhausted | FailureKind::InvalidArgument, .. }) = &sent {
+                warn!(volumes = ?image.volumes, %failure, "the standby lacks a snapshot of the history");
+                self.failed_entries.insert(entry.id, Instant::now());
+            }
+            sent?;
+            mirrored.push(entry.id);
+        }
+        Ok(())
     }
 
     /// The note outlasts the order: a standby that lacks the snapshot, or has another term, refuses a lease for it.
@@ -115,6 +172,7 @@ impl<'a> Sender<'a> {
             snapshot: Some(wire::snapshot(snapshot)),
             size_bytes: self.engine.replica(self.replication.id).unwrap_or_default().size_bytes,
             labels: snapshot.volumes.iter().filter_map(labels).collect(),
+            history: None,
         }
     }
 }

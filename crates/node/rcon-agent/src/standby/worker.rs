@@ -1,15 +1,15 @@
 //! Carries out one order. Each action can be repeated, and only waits and streams are cancelled.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rcon_engine::{Engine, ReplicaInfo};
+use rcon_engine::{Engine, HistoryEntry, ReplicaInfo};
 use rcon_membership::volume_inventory::VolumeInventory;
 use rcon_operations::Volumes;
 use rcon_peers::client::Peers;
 use rcon_proto::v1::{self, ReplicaAction};
 use rcon_session::{ledger::Ledger, limits::REPLICA_POLL, replica_orders::Progress};
 use rcon_types::{Backoff, Failure, FailureKind};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::{last_snapshot::Requests, sender::Sender, set_aside, wire};
@@ -40,6 +40,7 @@ impl Worker {
         }
         while !superseded.is_cancelled() {
             let (begun, was_done) = (Instant::now(), progress.done);
+            let history = self.history(id);
             let lock = if !was_done || action == ReplicaAction::Serve { Some(self.ledger.replica_orders().lock(id).await) } else { None };
             // The volumes may have been sealed in a later step meanwhile, which this order must not undo.
             if superseded.is_cancelled() {
@@ -48,7 +49,7 @@ impl Worker {
             let outcome = match action {
                 _ if !was_done => Box::pin(self.apply(&progress.order, &replication, &mut sender)).await,
                 ReplicaAction::Serve if replication.standby().is_none() => Ok(()),
-                ReplicaAction::Serve => Box::pin(sender.send(false)).await,
+                ReplicaAction::Serve => Box::pin(sender.serve(interval)).await,
                 ReplicaAction::Receive => {
                     superseded.run_until_cancelled(sleep(REPLICA_POLL)).await;
                     // An operator may delete a damaged image.
@@ -70,7 +71,10 @@ impl Worker {
                 }
                 Err(failure) => {
                     // A long conversion is not tried twice while its tasks are stopped.
-                    let is_conversion = matches!(action, ReplicaAction::Convert | ReplicaAction::Revert | ReplicaAction::SetAside);
+                    let is_conversion = matches!(
+                        action,
+                        ReplicaAction::Convert | ReplicaAction::Revert | ReplicaAction::SetAside | ReplicaAction::RollBack
+                    );
                     let since = failing_since.get_or_insert(if is_conversion { begun } else { Instant::now() });
                     let is_lasting = since.elapsed() >= REPLICA_PATIENCE && !superseded.is_cancelled();
                     if is_lasting && progress.failure.is_none() {
@@ -86,8 +90,15 @@ impl Worker {
                 }
             };
             self.ledger.replica_orders().update(id, progress.clone());
-            superseded.run_until_cancelled(sleep(pause)).await;
+            // A change of the history is sent at once.
+            let (mut entries, is_sending) =
+                (self.ledger.replica_orders().watch(), action == ReplicaAction::Serve && failing_since.is_none());
+            superseded.run_until_cancelled(timeout(pause, entries.wait_for(|_| is_sending && self.history(id) != history))).await;
         }
+    }
+
+    fn history(&self, id: u64) -> (Vec<HistoryEntry>, BTreeMap<String, u64>) {
+        self.engine.replica(id).map(|image| (image.history, image.deployed)).unwrap_or_default()
     }
 
     async fn apply(&self, order: &v1::ReplicaOrder, replication: &v1::Replication, sender: &mut Sender<'_>) -> Result<(), Failure> {
@@ -119,6 +130,7 @@ impl Worker {
             ReplicaAction::Convert => engine.convert_volumes(id, wire::parse_names(&replication.volumes)?).await?,
             ReplicaAction::Promote => engine.promote_replica(id).await?,
             ReplicaAction::Revert => engine.revert_volumes(id).await?,
+            ReplicaAction::RollBack => engine.roll_back_replica(id, replication.rollback_to, wire::parse_term(replication.step)).await?,
             ReplicaAction::Serve => return Ok(engine.unseal_replica(id).await?),
             ReplicaAction::HandOver => return Box::pin(sender.send(true)).await,
             ReplicaAction::Receive | ReplicaAction::Wait | ReplicaAction::Discard | ReplicaAction::SetAside => return Ok(()),

@@ -440,6 +440,11 @@ impl Worker {
         if let Some(assigned) = self.assigned() {
             self.executor.operations.volumes.check_global(&assigned.template, &assigned.task, &self.executor.ledger.current()).await?;
             self.executor.operations.volumes.record_claims(&assigned.template.service_name, &assigned.task).await?;
+            let (engine, orders) = (&self.executor.operations.system.engine, self.executor.ledger.replica_orders());
+            if let Err(failure) = Box::pin(crate::standby::take_before_start(engine, orders, &assigned.template, &assigned.task)).await {
+                warn!(%failure, "starting the task without a snapshot");
+                self.observed.image_warning.get_or_insert(failure);
+            }
         }
         self.executor.record_start(self.id).await?;
         self.observed.started = Started::ThisBoot;

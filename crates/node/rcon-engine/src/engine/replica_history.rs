@@ -66,6 +66,7 @@ impl Engine {
     }
 
     /// Makes an entry of what `fill` writes, without the replica's lock. The image grows by `bytes` if it must. May be cancelled.
+    #[expect(clippy::too_many_arguments, reason = "an entry has that many parts")]
     pub async fn restore_into_history(
         &self,
         id: u64,
@@ -105,7 +106,8 @@ impl Engine {
                 };
                 let outcome = contents.roll_back(entry, step, || state.volumes.iter().try_for_each(unbind));
                 // The next order unseals them too, and the upkeep retries and reports a mount that fails.
-                let _ = if state.sealed { Ok(()) } else { contents.unseal() }.and(volumes.paths.attach(contents));
+                let _ = (!state.sealed).then(|| contents.unseal());
+                let _ = volumes.paths.attach(contents);
                 outcome
             })
             .await;

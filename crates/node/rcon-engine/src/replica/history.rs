@@ -152,7 +152,8 @@ impl Contents {
     pub(crate) fn sweep_history(&self) -> Result<(), EngineError> {
         let (state, mut remainders) = (self.state()?, if self.history().exists() { entries(&self.history())? } else { Vec::new() });
         let kept = state.history.iter().map(|entry| entry.id).chain(self.replica.history.filling.locked().clone());
-        let kept: BTreeSet<_> = kept.map(|id| self.replica.entry_path(id)).chain(state.rolled_back.map(|step| self.next_live(step))).collect();
+        let kept: BTreeSet<_> =
+            kept.map(|id| self.replica.entry_path(id)).chain(state.rolled_back.map(|step| self.next_live(step))).collect();
         remainders.retain(|path| !kept.contains(path));
         self.delete(&remainders)
     }

@@ -43,7 +43,8 @@ pub(crate) enum Outgoing {
 impl Outgoing {
     /// Its path, and the path and time of its parent. That of an entry is the nearest in time, so that the two share most blocks.
     fn locate(&self, contents: &Contents) -> (PathBuf, Option<(PathBuf, u64)>) {
-        let ((Self::Snapshot(_, at_standby) | Self::Entry(_, at_standby, _)), info) = (self, contents.replica.info());
+        let (Self::Snapshot(_, at_standby) | Self::Entry(_, at_standby, _)) = self;
+        let info = contents.replica.info();
         let shared = info.snapshots.iter().rfind(|own| at_standby.contains(own)).map(|own| (contents.snapshot(own), own.taken_ms));
         match self {
             Self::Snapshot(snapshot, _) => (contents.snapshot(snapshot), shared),
