@@ -20,7 +20,9 @@ use crate::limits::{HISTORY_CHECK, HISTORY_ON_STANDBY};
 pub(super) async fn take_hourly(engine: &Engine) {
     loop {
         sleep(HISTORY_CHECK).await;
-        for (id, image) in engine.replicas().into_iter().filter(|(_, image)| !image.volumes.is_empty() && !image.sealed) {
+        let mut images = engine.replicas();
+        images.retain(|_, image| !image.volumes.is_empty() && !image.sealed);
+        for (id, image) in images {
             let limit = wire::status(id, &image).settings.unwrap_or_default().hourly_limit();
             if let Err(error) = engine.take_hourly_history(id, limit).await {
                 warn!(volumes = ?image.volumes, error = %error.failure(), "could not take the hourly snapshot");
@@ -50,7 +52,7 @@ pub(crate) async fn take_before_start(
 
 /// Lists or changes the history of an image whose primary this node is.
 pub(crate) async fn run_snapshot_task(engine: &Engine, orders: &ReplicaOrders, task: v1::SnapshotTask) -> Result<v1::DataOutcome, Failure> {
-    let (id, history) = (task.image_id, || engine.replica(task.image_id).unwrap_or_default().history);
+    let id = task.image_id;
     let action = orders.get(id).unwrap_or_default().order.action();
     if matches!(action, ReplicaAction::Wait | ReplicaAction::Receive | ReplicaAction::SetAside | ReplicaAction::Discard)
         || engine.replica(id).is_none_or(|image| image.volumes.is_empty())
@@ -68,7 +70,8 @@ pub(crate) async fn run_snapshot_task(engine: &Engine, orders: &ReplicaOrders, t
         Some(Change::Remove(entry)) => engine.remove_history(id, entry).await.map(|()| orders.report())?,
         None => {}
     }
-    Ok(v1::DataOutcome { snapshots: history().iter().map(history_entry).collect(), ..Default::default() })
+    let snapshots = engine.replica(id).unwrap_or_default().history.iter().map(history_entry).collect();
+    Ok(v1::DataOutcome { snapshots, ..Default::default() })
 }
 
 /// Waits for the sender's attempt, while the standby keeps up.

@@ -37,8 +37,8 @@ pub(super) struct Sender<'a> {
     failed_increments: u32,
     /// The last snapshot that the standby has got under this order, and what preceded it.
     last: Option<(ReplicaSnapshot, v1::StandbyHead)>,
-    /// When an entry of the history did not fit on the standby, or btrfs could not transfer it.
-    failed_entries: BTreeMap<u32, Instant>,
+    /// When an entry of the history was sent, did not fit or failed in btrfs. A standby short of room would get it again and again.
+    tried_entries: BTreeMap<u32, Instant>,
 }
 
 impl<'a> Sender<'a> {
@@ -49,7 +49,7 @@ impl<'a> Sender<'a> {
         replication: &'a v1::Replication,
         superseded: &'a CancellationToken,
     ) -> Self {
-        Self { engine, peers, orders, replication, superseded, failed_increments: 0, last: None, failed_entries: BTreeMap::new() }
+        Self { engine, peers, orders, replication, superseded, failed_increments: 0, last: None, tried_entries: BTreeMap::new() }
     }
 
     /// Sends a snapshot, and then entries of the history until the next snapshot is due.
@@ -116,9 +116,11 @@ impl<'a> Sender<'a> {
         let answer = client.mirror_history(v1::MirrorHistoryRequest { id, term, snapshots, deployed }).await;
         let answer = answer.map_err(status_to_failure)?.into_inner();
         *mirrored = answer.snapshot_ids;
-        self.failed_entries.retain(|_, failed| failed.elapsed() < HISTORY_RETRY);
-        for entry in image.history.iter().rev().take_while(|_| answer.accepts_more && Instant::now() < end) {
-            if mirrored.contains(&entry.id) || self.failed_entries.contains_key(&entry.id) {
+        self.tried_entries.retain(|_, tried| tried.elapsed() < HISTORY_RETRY);
+        for entry in image.history.iter().rev() {
+            if !answer.accepts_more || Instant::now() >= end {
+                break;
+            } else if mirrored.contains(&entry.id) || self.tried_entries.contains_key(&entry.id) {
                 continue;
             }
             let snapshot = Some(v1::ReplicaSnapshot { term, ..Default::default() });
@@ -127,10 +129,11 @@ impl<'a> Sender<'a> {
             let sent = Box::pin(transfer(client.clone(), head, stream, self.orders)).await;
             if let Err(failure @ Failure { kind: FailureKind::ResourceExhausted | FailureKind::InvalidArgument, .. }) = &sent {
                 warn!(volumes = ?image.volumes, %failure, "the standby lacks a snapshot of the history");
-                self.failed_entries.insert(entry.id, Instant::now());
+                self.tried_entries.insert(entry.id, Instant::now());
             }
             sent?;
             mirrored.push(entry.id);
+            self.tried_entries.insert(entry.id, Instant::now());
         }
         Ok(())
     }

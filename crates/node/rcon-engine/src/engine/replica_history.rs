@@ -99,15 +99,16 @@ impl Engine {
             let changing = inner.volumes.changing.lock().await;
             let outcome = on(&contents, move |contents| {
                 let unbind = |name: &VolumeName| {
-                    if !has_files(&contents.replica.entry_path(entry).join(name.as_str()))? {
-                        volumes.paths.marks(name).forget_files()?;
+                    if volumes.paths.marks(name).must_keep_files() && !has_files(&contents.replica.entry_path(entry).join(name.as_str()))? {
+                        let why = format!("volume `{name}` is empty in that snapshot, and would count as lost");
+                        return Err(EngineError::replica(format!("{why}; choose a later one, or give it the label rcon.may-be-empty")));
                     }
                     release(&volumes.paths.data(name)).map(drop)
                 };
                 let outcome = contents.roll_back(entry, step, || state.volumes.iter().try_for_each(unbind));
                 // The next order unseals them too, and the upkeep retries and reports a mount that fails.
                 let _ = (!state.sealed).then(|| contents.unseal());
-                let _ = volumes.paths.attach(contents);
+                let _ = contents.open().and_then(|_| volumes.paths.attach(contents));
                 outcome
             })
             .await;

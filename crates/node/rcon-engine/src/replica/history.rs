@@ -13,6 +13,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::{
     contents::{Contents, check_directories, entries},
     retention::{HistoryEntry, SnapshotReason, append, expire},
+    space::Space,
     state::State,
     table::Replica,
 };
@@ -93,7 +94,8 @@ impl Contents {
     /// Makes an entry with empty directories, and room for `bytes` in it.
     pub(crate) fn begin_restore(&self, entry: &HistoryEntry, bytes: u64) -> Result<PathBuf, EngineError> {
         self.writable_state()?;
-        self.replica.image.grow(0, bytes)?;
+        let (grown, space) = (self.replica.image.grow(0, bytes), self.replica.image.space()?);
+        grown.or_else(|error| Space { used: space.used + bytes, ..space }.allows_snapshot().then_some(()).ok_or(error))?;
         let path = self.new_entry_path(entry.id)?;
         btrfs::create(&path).map_err(EngineError::io("make", &path))?;
         entry.volumes.iter().try_for_each(|name| fs::create_dir(path.join(name.as_str()))).map_err(EngineError::io("make", &path))?;
