@@ -1,4 +1,4 @@
-//! Volumes with a standby: their labels and limits, and the rules by which a node refuses an order or a stream.
+//! Volumes with a size or a standby: their labels and limits, and the rules by which a node refuses an order or a stream.
 
 use std::{cmp::Ordering, ops::RangeInclusive, str::FromStr};
 
@@ -6,13 +6,18 @@ use rcon_types::{ByteSize, NodeId, duration::duration_ms};
 
 use crate::{
     lease::LEASE_MS,
+    repository::{BACKUP_COMMAND_LABEL, BACKUP_LABEL},
     v1::{self, Failover, ReplicaAction},
 };
 
 /// On a mount's volume: the number of standbys, 0 or 1.
 pub const STANDBY_LABEL: &str = "rcon.standby";
-/// With [`STANDBY_LABEL`]: the size of the image, such as `20G`.
-pub const SIZE_LABEL: &str = "rcon.standby.size";
+/// On a mount's volume: the size of its image, such as `20G`.
+pub const SIZE_LABEL: &str = "rcon.size";
+/// The same, but only with one standby.
+pub const STANDBY_SIZE_LABEL: &str = "rcon.standby.size";
+/// With a size: how many hourly snapshots are kept.
+pub const SNAPSHOTS_LABEL: &str = "rcon.snapshots";
 /// With [`STANDBY_LABEL`]: the time between two snapshots, such as `30s`.
 pub const INTERVAL_LABEL: &str = "rcon.standby.interval";
 /// With [`STANDBY_LABEL`]: `lossless`, `auto` or `manual`.
@@ -21,8 +26,8 @@ pub const FAILOVER_LABEL: &str = "rcon.standby.failover";
 pub const FAILOVER_AFTER_LABEL: &str = "rcon.standby.failover-after";
 /// With `auto`: the longest time whose writes may be lost, such as `1m`.
 pub const MAX_LOSS_LABEL: &str = "rcon.standby.max-loss";
-/// The labels that tune a standby. A change of them needs no new task.
-pub const SETTING_LABELS: [&str; 5] = [SIZE_LABEL, INTERVAL_LABEL, FAILOVER_LABEL, FAILOVER_AFTER_LABEL, MAX_LOSS_LABEL];
+/// The labels that tune a standby.
+const SETTING_LABELS: [&str; 5] = [STANDBY_SIZE_LABEL, INTERVAL_LABEL, FAILOVER_LABEL, FAILOVER_AFTER_LABEL, MAX_LOSS_LABEL];
 
 /// The kind of the event by which a manager tells its own node that a standby has changed. Users do not see it.
 pub const STANDBY_EVENT: &str = "standby";
@@ -42,11 +47,19 @@ pub const MAX_ORDER_IMAGES: usize = 16;
 /// It outlasts a reboot, which loses nothing.
 const DEFAULT_FAILOVER_AFTER_MS: u64 = 180_000;
 const DEFAULT_MAX_LOSS_MS: u64 = 60_000;
+const DEFAULT_HOURLY_SNAPSHOTS: u32 = 24;
+const MAX_HOURLY_SNAPSHOTS: u32 = 720;
 const DAY_MS: u64 = 86_400_000;
 const FAILOVER_DELAYS_MS: RangeInclusive<u64> = 5000..=DAY_MS;
 const INTERVALS_MS: RangeInclusive<u64> = 1000..=3_600_000;
 /// The upper end is the largest file of ext4.
 const SIZES: RangeInclusive<u64> = (256 << 20)..=(16 << 40);
+
+/// Whether a label of a mount's volume is for the managers, which apply it while tasks run.
+#[must_use]
+pub fn is_setting(label: &str) -> bool {
+    SETTING_LABELS.contains(&label) || [STANDBY_LABEL, SIZE_LABEL, SNAPSHOTS_LABEL, BACKUP_LABEL, BACKUP_COMMAND_LABEL].contains(&label)
+}
 
 impl Ord for v1::Term {
     fn cmp(&self, other: &Self) -> Ordering {
@@ -100,13 +113,19 @@ impl v1::ReplicationSettings {
         if self.max_loss_ms == 0 { DEFAULT_MAX_LOSS_MS } else { self.max_loss_ms }
     }
 
+    /// `hourly_snapshots`, or its default.
+    #[must_use]
+    pub fn hourly_limit(&self) -> u32 {
+        self.hourly_snapshots.unwrap_or(DEFAULT_HOURLY_SNAPSHOTS)
+    }
+
     /// Checks the limits.
     ///
     /// # Errors
     /// Which value is out of range.
     pub fn check(&self) -> Result<(), String> {
         if !SIZES.contains(&self.size_bytes) {
-            return Err("a volume with a standby needs a size between 256M and 16T".to_owned());
+            return Err("the volume needs a size between 256M and 16T".to_owned());
         }
         if !INTERVALS_MS.contains(&self.interval_ms) {
             return Err("the interval of a standby must be between 1s and 1h".to_owned());
@@ -127,33 +146,51 @@ impl v1::ReplicationSettings {
 }
 
 impl v1::VolumeMount {
-    /// The settings in its labels, if they ask for a standby.
+    /// The settings in its labels, if they ask for an image.
     ///
     /// # Errors
     /// Which label is wrong.
     pub fn replication(&self) -> Result<Option<v1::ReplicationSettings>, String> {
-        match self.labels.get(STANDBY_LABEL).map(String::as_str) {
+        let without_standby = match self.labels.get(STANDBY_LABEL).map(String::as_str) {
             None if SETTING_LABELS.iter().any(|label| self.labels.contains_key(*label)) => {
-                return Err(format!("the size, interval and failover of a standby need {STANDBY_LABEL}=1"));
+                return Err(format!("the settings of a standby need {STANDBY_LABEL}=1"));
             }
-            None | Some("0") => return Ok(None),
-            Some("1") => {}
+            None | Some("0") => true,
+            Some("1") => false,
             Some(_) => return Err(format!("{STANDBY_LABEL} must be 0 or 1")),
+        };
+        let hourly_snapshots = self.hourly_snapshots()?;
+        let (label, size) = match [SIZE_LABEL, STANDBY_SIZE_LABEL].map(|label| self.labels.get_key_value(label)) {
+            [Some(_), Some(_)] => return Err(format!("{SIZE_LABEL} and {STANDBY_SIZE_LABEL} both set the size; remove one")),
+            [Some(size), None] => size,
+            [None, Some(size)] if !without_standby => size,
+            [None, _] if without_standby && hourly_snapshots.is_none() => return Ok(None),
+            [None, _] => return Err(format!("a volume with a standby or snapshots needs a size, such as {SIZE_LABEL}=20G")),
+        };
+        let ByteSize(size_bytes) = size.parse::<ByteSize>().map_err(|error| format!("{label}: {error}"))?;
+        let image =
+            v1::ReplicationSettings { size_bytes, interval_ms: DEFAULT_INTERVAL_MS, without_standby, hourly_snapshots, ..Default::default() };
+        if without_standby {
+            return image.check().map(|()| Some(image));
         }
-        let size = self.labels.get(SIZE_LABEL).ok_or_else(|| format!("a volume with a standby needs a size, such as {SIZE_LABEL}=20G"))?;
-        let ByteSize(size_bytes) = size.parse::<ByteSize>().map_err(|error| format!("{SIZE_LABEL}: {error}"))?;
         let duration = |label: &str, default_ms: u64| {
             let parsed = self.labels.get(label).map_or(Some(default_ms), |text| duration_ms(text).filter(|ms| *ms > 0));
             parsed.ok_or_else(|| format!("{label} must be a duration such as 30s"))
         };
         let settings = v1::ReplicationSettings {
-            size_bytes,
             interval_ms: duration(INTERVAL_LABEL, DEFAULT_INTERVAL_MS)?,
             failover: self.labels.get(FAILOVER_LABEL).map_or(Ok(Failover::Unspecified), |text| text.parse())?.into(),
             failover_after_ms: duration(FAILOVER_AFTER_LABEL, 0)?,
             max_loss_ms: duration(MAX_LOSS_LABEL, 0)?,
+            ..image
         };
         settings.check().map(|()| Some(settings))
+    }
+
+    fn hourly_snapshots(&self) -> Result<Option<u32>, String> {
+        let parse = |text: &String| text.parse().ok().filter(|count| *count <= MAX_HOURLY_SNAPSHOTS);
+        let refusal = || format!("{SNAPSHOTS_LABEL} must be a number from 0 to {MAX_HOURLY_SNAPSHOTS}");
+        self.labels.get(SNAPSHOTS_LABEL).map(|text| parse(text).ok_or_else(refusal)).transpose()
     }
 }
 
@@ -188,6 +225,12 @@ impl v1::Replication {
         snapshot.term == self.term && snapshot.sealed_step.is_some() && snapshot.sealed_step == self.step
     }
 
+    /// Otherwise it has one only during a move.
+    #[must_use]
+    pub fn wants_standby(&self) -> bool {
+        !self.settings.unwrap_or_default().without_standby
+    }
+
     /// The node whose volumes the slots mount.
     #[must_use]
     pub fn primary(&self) -> Option<NodeId> {
@@ -220,7 +263,7 @@ impl v1::ReplicaOrder {
         match self.action() {
             ReplicaAction::Wait => Ok(()),
             _ if replication.term < image.term => Err("the node has a later copy than the managers know of"),
-            ReplicaAction::Serve | ReplicaAction::HandOver if !is_live => Err("the node does not have the volume's image"),
+            ReplicaAction::Serve | ReplicaAction::HandOver | ReplicaAction::RollBack if !is_live => Err("the node does not have the volume's image"),
             ReplicaAction::Serve if image.is_sealed_in(replication) => Err("the node has sent its last snapshot"),
             ReplicaAction::SetAside if replication.term == image.term && is_live => Err("the node has the current copy"),
             ReplicaAction::Promote if is_live && replication.term != image.term => Err("the node still has an earlier copy of the volume"),

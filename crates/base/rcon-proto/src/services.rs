@@ -6,7 +6,7 @@ use ipnet::Ipv4Net;
 use rcon_types::{Backoff, EndpointId, NetworkId, NodeId, TaskId};
 
 use crate::{
-    replication::{SETTING_LABELS, STANDBY_LABEL},
+    replication::{SIZE_LABEL, is_setting},
     v1::{self, TaskState, mount::Source},
 };
 
@@ -199,7 +199,7 @@ impl v1::ServiceSpec {
         self.labels.get(STACK_LABEL).map(String::as_str)
     }
 
-    /// Whether it has these tasks and ports, wherever it places them, and however it tunes the standbys of their volumes.
+    /// Whether it has these tasks and ports, wherever it places them, and whatever the standbys, snapshots and backups of their volumes.
     #[must_use]
     pub fn has_same_work(&self, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
         let (Some(wanted), Some(actual)) = (&self.task, task) else { return false };
@@ -228,14 +228,16 @@ impl v1::ServiceSpec {
     }
 }
 
-/// The leader applies those labels to a volume while its tasks run.
+/// The leader applies those labels to a volume while its tasks run. Only a move into an image needs a new task.
 fn without_standby_settings(container: &v1::CreateContainerRequest) -> Cow<'_, v1::CreateContainerRequest> {
     let mut plain = Cow::Borrowed(container);
     for (position, mount) in container.mounts.iter().enumerate() {
-        if matches!(&mount.source, Some(Source::Volume(volume)) if volume.labels.contains_key(STANDBY_LABEL))
+        if matches!(&mount.source, Some(Source::Volume(volume)) if volume.labels.keys().any(|label| is_setting(label)))
             && let Some(Source::Volume(volume)) = &mut plain.to_mut().mounts[position].source
         {
-            volume.labels.retain(|label, _| !SETTING_LABELS.contains(&label.as_str()));
+            let has_image = matches!(volume.replication(), Ok(Some(_)));
+            volume.labels.retain(|label, _| !is_setting(label));
+            volume.labels.extend(has_image.then(|| (SIZE_LABEL.to_owned(), String::new())));
         }
     }
     plain

@@ -69,6 +69,7 @@ pub fn names_to_map(node: &mut Node) {
 fn is_replaced(base: &Node, other: &Node, path: &[&str]) -> bool {
     match path {
         ["services", _, "command" | "entrypoint"] | ["services", _, "healthcheck", "test"] | ["services", _, "environment", _] => true,
+        [.., "x-rcon", "backup"] => true,
         // Appending nothing would keep what `none` is meant to forbid.
         ["services", _, "deploy", "x-rcon", "allow_from" | "allow_to"] => matches!(&other.value, Value::List(items) if items.is_empty()),
         // The options of one driver mean nothing to another.

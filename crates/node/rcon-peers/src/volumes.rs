@@ -92,8 +92,14 @@ impl ClusterVolumes {
     async fn hand_over(&self, asked: &v1::MoveVolumeRequest, plan: &v1::VolumeMove, members: &[Member]) -> Result<v1::VolumeView, Failure> {
         let from_node = NodeId::from_slice(&plan.from_node_id).map(|node| node.to_string()).unwrap_or_default();
         let (volume, node) = (asked.volume.clone(), asked.to.clone());
-        let request = v1::PromoteVolumeRequest { volume, node, from_node, is_move: true, ..Default::default() };
+        let request = v1::PromoteVolumeRequest { volume, node, from_node: from_node.clone(), is_move: true, ..Default::default() };
         let v1::ReplicationChange { slots, node_id, warnings, .. } = self.control.promote_volume(request).await?;
+        if let Some(other) = plan.volumes.first() {
+            let rest = v1::MoveVolumeRequest { volume: other.name.clone(), to: asked.to.clone(), from: from_node };
+            let during = format!("volume `{}` was moved, and its slots wait for `rconctl volume move {} {}`", asked.volume, rest.volume, rest.to);
+            let moved = Box::pin(self.relocate(&rest)).await.map_err(|failure| failure.during(during))?;
+            return Ok(v1::VolumeView { name: asked.volume.clone(), ..moved });
+        }
         let node = members.iter().find(|member| id_bytes(member.id) == node_id).map_or(&asked.to, |member| &member.hostname).clone();
         Ok(v1::VolumeView { name: asked.volume.clone(), driver: LOCAL.to_owned(), node, node_id, slots, warnings, ..Default::default() })
     }

@@ -149,6 +149,7 @@ impl<'a> Converter<'a> {
         container.networks = self.attachments(key, service);
         self.share(service, container);
         let mut labels = self.labels(service.get("deploy").get("labels"));
+        standby::add_backup(service.get("deploy").get("x-rcon"), &mut labels);
         labels.insert(IMAGE_LABEL.to_owned(), container.image.clone());
         let endpoint = Some(networks::endpoint(service, &container.networks, self.port_address(service)));
         task.secrets = self.secret_references(service);

@@ -99,7 +99,7 @@ impl<'a> Converter<'a> {
         }
         if definition.get("external").is_true() {
             // These are read from the mount, so they apply to a volume that exists.
-            volume.labels.retain(|label, _| label == rcon_proto::volumes::MAY_BE_EMPTY_LABEL || standby::is_label(label));
+            volume.labels.retain(|label, _| label == rcon_proto::volumes::MAY_BE_EMPTY_LABEL || rcon_proto::replication::is_setting(label));
         } else {
             volume.driver = definition.get("driver").string();
             volume.options = definition.get("driver_opts").pairs();

@@ -1,7 +1,10 @@
-//! `x-rcon` of a volume: its standby, which reaches the managers as labels of each mount.
+//! `x-rcon` of a volume: its size, standby and backup, which reach the managers as labels of each mount.
+
+use std::collections::BTreeMap;
 
 use rcon_proto::{
-    replication::{FAILOVER_AFTER_LABEL, FAILOVER_LABEL, INTERVAL_LABEL, MAX_LOSS_LABEL, SIZE_LABEL, STANDBY_LABEL},
+    replication::{FAILOVER_AFTER_LABEL, FAILOVER_LABEL, INTERVAL_LABEL, MAX_LOSS_LABEL, SIZE_LABEL, SNAPSHOTS_LABEL, STANDBY_LABEL},
+    repository::{BACKUP_COMMAND_LABEL, BACKUP_LABEL},
     v1,
 };
 
@@ -10,9 +13,10 @@ use crate::node::Node;
 
 pub const HINT: &str = "write `x-rcon: {standby: 1, size: 20G}` in the volume's entry under the top-level `volumes`";
 const AUTO_HINT: &str = "for example: `x-rcon: {standby: 1, size: 20G, interval: 10s, failover: auto, failover_after: 3m, max_loss: 1m}`";
-const KEYS: [(&str, &str); 6] = [
+const KEYS: [(&str, &str); 7] = [
     ("standby", STANDBY_LABEL),
     ("size", SIZE_LABEL),
+    ("snapshots", SNAPSHOTS_LABEL),
     ("interval", INTERVAL_LABEL),
     ("failover", FAILOVER_LABEL),
     ("failover_after", FAILOVER_AFTER_LABEL),
@@ -28,6 +32,7 @@ pub fn apply(definition: Field<'_>, volume: &mut v1::VolumeMount) {
             extensions.get(key).error(format!("the label `{label}` sets this too"), "remove the label");
         }
     }
+    add_backup(extensions, &mut volume.labels);
     let Err(reason) = volume.replication() else { return };
     // The delays are checked against the other keys, so the error is at the last key that it names.
     let is_named = |(key, label): &&(&str, &str)| (reason.contains(key) || reason.contains(label)) && extensions.peek(key).is_some();
@@ -36,8 +41,19 @@ pub fn apply(definition: Field<'_>, volume: &mut v1::VolumeMount) {
     field.error(reason, hint);
 }
 
-pub fn is_label(label: &str) -> bool {
-    KEYS.iter().any(|(_, known)| *known == label)
+/// Adds the `backup` in the `x-rcon` of a volume or a service to its labels.
+pub fn add_backup(extensions: Field<'_>, labels: &mut BTreeMap<String, String>) {
+    let backup = extensions.get("backup");
+    let (label, value) = match (backup.text(), backup.get("command").strings()) {
+        _ if !backup.is_present() => return,
+        (Some(word), _) => (BACKUP_LABEL, word.to_owned()),
+        (None, command) if command.is_empty() => return backup.error("`command` is missing", "write a command that prints a dump"),
+        (None, command) => (BACKUP_COMMAND_LABEL, serde_json::Value::from(command).to_string()),
+    };
+    if let Some(other) = [BACKUP_LABEL, BACKUP_COMMAND_LABEL].into_iter().find(|other| labels.contains_key(*other)) {
+        backup.error(format!("the label `{other}` sets this too"), "remove the label");
+    }
+    labels.insert(label.to_owned(), value);
 }
 
 /// Whether an extension asks for a standby.
@@ -49,6 +65,6 @@ pub fn is_requested(key: &str, value: &Node) -> bool {
 /// The labels of a service or its containers accept any key, and give no volume a standby.
 pub fn refuse_misplaced(service: Field<'_>) {
     let owners = [service, service.get("deploy")].into_iter();
-    let labels = owners.flat_map(|owner| [STANDBY_LABEL, FAILOVER_LABEL].map(|label| owner.get("labels").get(label)));
-    labels.filter(|label| label.is_present()).for_each(|label| label.error("a standby has no effect here", HINT));
+    let labels = owners.flat_map(|owner| [STANDBY_LABEL, FAILOVER_LABEL, SIZE_LABEL, SNAPSHOTS_LABEL].map(|label| owner.get("labels").get(label)));
+    labels.filter(|label| label.is_present()).for_each(|label| label.error("a standby or a size has no effect here", HINT));
 }

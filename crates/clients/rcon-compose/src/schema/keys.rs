@@ -18,6 +18,7 @@ const DURATION: Kind = Scalar(scalars::duration);
 const SIZE: Kind = Scalar(scalars::size);
 const MODE: Kind = Scalar(scalars::mode);
 const EXTERNAL: Kind = Either(&FLAG, &Object(&[("name", TEXT)]));
+const BACKUP: Kind = Either(&Choice(&["pause", "off"]), &Object(&[("command", Short(short::shell, &TEXTS))]));
 const ROUTE: Kind = Object(&[
     ("host path protocol tls redirect", TEXT),
     ("port", INTEGER),
@@ -141,6 +142,7 @@ const DEPLOY: Kind = Object(&[
         Object(&[
             ("schedule", TEXT),
             ("max_concurrent", INTEGER),
+            ("backup", BACKUP),
             ("allow_from allow_to", AllowList),
             ("policy_mode", Choice(&["enforce", "audit"])),
             ("routes", List(&Short(short::route, &ROUTE))),
@@ -187,7 +189,8 @@ const VOLUME_DEFINITION: Kind = Object(&[
     (
         "x-rcon",
         Object(&[
-            ("standby", NotNull(&INTEGER)),
+            ("standby snapshots", NotNull(&INTEGER)),
+            ("backup", BACKUP),
             ("size", Scalar(scalars::size_as_written)),
             ("interval failover_after max_loss", DURATION),
             ("failover", Choice(&["lossless", "auto", "manual"])),

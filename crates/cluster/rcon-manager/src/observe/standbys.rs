@@ -14,7 +14,8 @@ pub fn text(views: &[v1::ReplicationView]) -> String {
         }),
         ("armed", "1 if the standby would replace a silent primary; on the leader.", |view| Some(u64::from(view.armed))),
     ];
-    let volumes = views.iter().flat_map(|view| view.volumes.iter().map(move |name| (name, view)));
+    let views = views.iter().filter(|view| !view.settings.unwrap_or_default().without_standby);
+    let volumes = views.flat_map(|view| view.volumes.iter().map(move |name| (name, view)));
     let rows: Vec<_> = volumes.map(|(name, view)| (prometheus::labels(&[("volume", name), ("primary", &view.primary)]), view)).collect();
     let mut text = String::new();
     for (name, help, value) in gauges {

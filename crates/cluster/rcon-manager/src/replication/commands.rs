@@ -60,7 +60,7 @@ pub(super) async fn start(
 }
 
 /// Waits through a change of the leader.
-async fn finish(shared: &Shared, started: &Started) -> Result<Reports, Failure> {
+pub(super) async fn finish(shared: &Shared, started: &Started) -> Result<Reports, Failure> {
     let mut answered = Instant::now();
     loop {
         match all_reports(shared).await {

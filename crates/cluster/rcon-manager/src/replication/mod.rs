@@ -1,6 +1,7 @@
 //! Volumes with a standby. `rcon_planner::volumes::standby` decides; this carries reports to the leader, orders to nodes, and proposes.
 
 pub mod commands;
+mod history;
 pub mod leader;
 pub mod node_promotion;
 pub mod sync;
@@ -11,6 +12,7 @@ use rcon_rpc::{status_to_failure, tonic::Request, v1::session_reports_client::Se
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
 
+pub use self::history::{change_snapshots, roll_back};
 use crate::{limits::REPLICA_SHARE_DEADLINE, shared::Shared};
 
 /// The inputs of a decision at this moment.

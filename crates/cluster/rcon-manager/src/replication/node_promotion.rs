@@ -114,7 +114,8 @@ fn is_lost(state: &State, node: NodeId) -> bool {
 /// A refusal for each volume on the node that services need, and that has no standby.
 fn without_standby(state: &State, node: NodeId) -> Vec<String> {
     let names = only_copies(state, node).into_iter().map(|view| view.name);
-    let plain = names.filter(|name| state.replication_of(name, node).is_none() && !services_needing(state, name, node).is_empty());
+    let has_standby = |name: &str| state.replication_of(name, node).is_some_and(v1::Replication::wants_standby);
+    let plain = names.filter(|name| !has_standby(name) && !services_needing(state, name, node).is_empty());
     let sentence = |name: String| {
         let remedy = if is_lost(state, node) {
             format!("bring that node back, or restore a backup on another and run `rconctl volume adopt {name} NODE`")

@@ -139,6 +139,16 @@ impl ServicesHandler for ServicesApi {
         reply(crate::replication::node_promotion::promote(&at.shared, &request.into_inner()).await)
     }
 
+    async fn change_snapshots(&self, request: Request<v1::VolumeSnapshotsRequest>) -> Result<Response<v1::VolumeSnapshots>, Status> {
+        let at = self.gate.admit(&table::CHANGE_SNAPSHOTS, &request).await?;
+        reply(crate::replication::change_snapshots(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn roll_back_volume(&self, request: Request<v1::RollBackVolumeRequest>) -> Result<Response<v1::VolumeRollback>, Status> {
+        let at = self.gate.admit(&table::ROLL_BACK_VOLUME, &request).await?;
+        reply(crate::replication::roll_back(&at.shared, &request.into_inner()).await)
+    }
+
     async fn forget_volume(&self, request: Request<v1::ForgetVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {
         let at = self.gate.admit(&table::FORGET_VOLUME, &request).await?;
         reply(volumes::forget(&at.shared, &request.into_inner()).await)

@@ -185,7 +185,7 @@ impl<'a> Change<'a> {
         let Some(node) = copy.node().filter(|_| !copy.external) else { return self.decision.edit.removed_copies.push(copy.clone()) };
         self.decision.answer.obsolete_nodes.push(node_name(self.state, self.name, node));
         self.decision.edit.copies.push(obsolete(self.state, copy));
-        if self.state.replication_of(&copy.name, node).is_some() {
+        if self.state.replication_of(&copy.name, node).is_some_and(v1::Replication::wants_standby) {
             let name = self.name;
             self.decision.answer.warnings.push(format!(
                 "the standby of volume `{name}` belongs to the old copy; unless its service asks for one, give the new copy a standby \

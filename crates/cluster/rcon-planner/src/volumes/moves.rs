@@ -40,9 +40,15 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
     refuse_path(state, name, to)?;
     check_ready(state, name)?;
     let Some(source) = source(state, name, from, to)? else { return Ok(Decision::default()) };
-    if source.node().is_some_and(|node| state.replication_of(name, node).is_some()) {
+    if let Some((node, image)) = source.node().and_then(|node| Some((node, state.replication_of(name, node)?))) {
+        // Without a standby, its slots may write to other volumes too. Those follow it, the ones in images first.
+        let mut others = if image.wants_standby() || node == to { Vec::new() } else { companions(state, source, node) };
+        others.retain(|copy| !image.volumes.contains(&copy.name));
+        others.iter().try_for_each(|copy| refuse_path(state, &copy.name, to).and_then(|()| check_destination(state, copy, to).map(drop)))?;
+        others.sort_by_key(|copy| state.replication_of(&copy.name, node).is_none());
+        let volumes = others.iter().map(|copy| v1::MovedVolume { name: copy.name.clone(), ..Default::default() }).collect();
         let answer =
-            v1::VolumeMove { phase: VolumeMovePhase::Replicated.into(), from_node_id: source.node_id.clone(), ..Default::default() };
+            v1::VolumeMove { phase: VolumeMovePhase::Replicated.into(), from_node_id: source.node_id.clone(), volumes, ..Default::default() };
         return Ok(Decision { answer, ..Decision::default() });
     }
     let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return arrived(state, name, to) };
@@ -50,7 +56,7 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
     copies.iter().try_for_each(|copy| refuse_path(state, &copy.name, to))?;
     check_nodes(state, name, from, to)?;
     if let Some(other) = copies.iter().find(|copy| state.replication_of(&copy.name, from).is_some()) {
-        let message = format!("a slot uses volume `{name}` together with `{}`, which has a standby", other.name);
+        let message = format!("a slot uses volume `{name}` together with `{}`, which has a standby or a size", other.name);
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!("move `{}` first", other.name)));
     }
     let mut answer = describe(state, &copies, to);

@@ -2,7 +2,7 @@
 //!
 //! The primary's volumes are ordinary copies with claims; a standby is only an image. A command writes the first phase of a change, and
 //! the leader takes it from there, so nothing depends on the caller. A record without a primary keeps the standby of a copy that was given
-//! up, until an operator promotes or deletes it.
+//! up, until an operator promotes or deletes it. A volume with only a size has a record too, and a standby only while it is being moved.
 
 mod choice;
 mod commands;
@@ -12,6 +12,7 @@ mod labels;
 mod orders;
 mod promotion;
 mod recovery;
+mod rollback;
 mod slots;
 mod steps;
 mod views;
@@ -88,7 +89,9 @@ impl<'a> Standbys<'a> {
     fn recovery_point(self, record: &v1::Replication) -> Option<&'a v1::ReplicaSnapshot> {
         let newest = self.image(record.id, record.standby())?.newest.as_ref()?;
         let is_promoted = record.promoted.as_ref().is_some_and(|promoted| promoted.position() == newest.position());
-        (newest.term >= record.term || is_promoted).then_some(newest)
+        // A rollback begins a term on the same node.
+        let is_before_rollback = record.rollback_to != 0 && newest.term > record.promoted.as_ref().and_then(|promoted| promoted.term);
+        (newest.term >= record.term || is_promoted || is_before_rollback).then_some(newest)
     }
 
     fn is_ready(self, node: Option<NodeId>) -> bool {

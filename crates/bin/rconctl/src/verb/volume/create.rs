@@ -1,7 +1,7 @@
 //! `rconctl volume create`
 
 use clap::Args as ClapArgs;
-use rcon_proto::{replication::STANDBY_LABEL, v1};
+use rcon_proto::{replication::{SIZE_LABEL, STANDBY_LABEL}, v1};
 
 use super::node::NodeFlag;
 use crate::{
@@ -45,8 +45,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         labels: parse_pairs(&args.label),
         created_ms: 0,
     };
-    if asked.labels.contains_key(STANDBY_LABEL) {
-        warnings(&[format!("{STANDBY_LABEL} has no effect here; set it on a service's mount, or use `rconctl volume replicate`")]);
+    if let Some(label) = [STANDBY_LABEL, SIZE_LABEL].into_iter().find(|label| asked.labels.contains_key(*label)) {
+        warnings(&[format!("{label} has no effect here; set it on a service's mount, or use `rconctl volume replicate`")]);
     }
     let created = match args.node.client(agent)? {
         Some(mut node) => Box::pin(answer(node.create(asked))).await?,

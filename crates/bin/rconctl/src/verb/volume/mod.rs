@@ -1,6 +1,7 @@
 //! `rconctl volume`: volumes of this host and, on a manager, of the cluster.
 
 mod adopt;
+mod backup;
 mod clone;
 mod create;
 mod csi;
@@ -15,7 +16,10 @@ mod promote_node;
 mod prune;
 mod relocate;
 mod replicate;
+mod restore;
 mod rm;
+mod rollback;
+mod snapshot;
 pub mod standby;
 
 use clap::Subcommand;
@@ -49,6 +53,15 @@ pub enum Volume {
     Replicate(replicate::Args),
     /// Run the services of a volume, or of all volumes of a node, on the standby
     Promote(promote::Args),
+    /// Create, list or remove the snapshots of a volume with a size
+    #[command(subcommand)]
+    Snapshot(snapshot::Snapshot),
+    /// Put a snapshot in the place of a volume's files
+    Rollback(rollback::Args),
+    /// Create, list or check the backups in the repository
+    Backup(backup::Args),
+    /// Restore a volume from the repository
+    Restore(restore::Args),
     /// Make a node's copy of a volume the one that services use
     Adopt(adopt::Args),
     /// Let the services that use a volume start on a new, empty one
@@ -74,6 +87,10 @@ impl Volume {
             Self::Move(args) => relocate::run(args, agent).await,
             Self::Replicate(args) => Box::pin(replicate::run(args, agent)).await,
             Self::Promote(args) => Box::pin(promote::run(args, agent)).await,
+            Self::Snapshot(verb) => Box::pin(verb.run(agent)).await,
+            Self::Rollback(args) => Box::pin(rollback::run(args, agent)).await,
+            Self::Backup(args) => Box::pin(backup::run(args, agent)).await,
+            Self::Restore(args) => Box::pin(restore::run(args, agent)).await,
             Self::Adopt(args) => adopt::run(args, agent).await,
             Self::Forget(args) => forget::run(args, agent).await,
             Self::Prune(args) => prune::run(args, agent).await,

@@ -52,7 +52,7 @@ pub struct Args {
     /// Hostname or id of the node whose copy is meant, if slots use several
     #[arg(long, default_value = "", value_name = "NODE")]
     from: String,
-    /// Make it a plain volume again, and delete the standby
+    /// Make it a plain volume again, and delete its standby and its snapshots
     #[arg(long, conflicts_with_all = ["size", "interval", "standby", "failover", "failover_after", "max_loss", "rearm"])]
     off: bool,
     /// With --off: delete the standby even if it may be the last copy
@@ -74,6 +74,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
             failover: args.failover.unwrap_or_default().into(),
             failover_after_ms: args.failover_after.unwrap_or(0),
             max_loss_ms: args.max_loss.unwrap_or(0),
+            ..Default::default()
         }),
         standby_node: args.standby.unwrap_or_default(),
         off: args.off,

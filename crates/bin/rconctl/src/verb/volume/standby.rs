@@ -18,7 +18,8 @@ pub async fn recorded(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
 
 /// The primary copies of the cluster's replicated volumes.
 pub async fn primaries(agent: &Agent) -> Result<Vec<v1::VolumeView>, Report> {
-    Ok(recorded(agent).await?.into_iter().filter(|row| row.replication.is_some() && !row.is_standby).collect())
+    let wants_standby = |view: &v1::ReplicationView| !view.settings.unwrap_or_default().without_standby;
+    Ok(recorded(agent).await?.into_iter().filter(|row| row.replication.as_ref().is_some_and(wants_standby) && !row.is_standby).collect())
 }
 
 /// Ends a command as a move to `node` ends.

@@ -30,6 +30,10 @@ impl Standbys<'_> {
     /// The standby that the record should have. One that does not work stays while there is no other.
     pub(super) fn choose_standby(self, record: &v1::Replication) -> Option<NodeId> {
         let present = record.standby().filter(|node| self.state.node(*node).is_some());
+        if !record.wants_standby() {
+            // The destination of a move, and afterwards its source, until that has removed its volumes.
+            return present.filter(|node| record.awaits_scrub || self.check_names(record, *node).is_err());
+        }
         if present.is_some_and(|node| !self.needs_replacing(record, node)) {
             return present;
         }

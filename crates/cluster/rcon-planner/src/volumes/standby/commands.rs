@@ -36,6 +36,7 @@ pub struct Started {
     pub awaits_snapshot: bool,
     /// The standby's snapshot that is too old for that.
     pub(super) outdated: Option<v1::ReplicaSnapshot>,
+    pub(super) is_rollback: bool,
     /// For the caller.
     pub change: v1::ReplicationChange,
 }
@@ -70,6 +71,10 @@ impl<'a> Standbys<'a> {
                 if settings != kept {
                     self.check_unlabelled(old)?;
                 }
+                if let Some(claim) = self.claims_left_behind(old).iter().find(|claim| kept.without_standby && self.is_writer(old, claim)) {
+                    let message = format!("slot {} also needs `{}`, which the standby would lack", claim.slot_name(), claim.name);
+                    return Err(refusal(message, "give both volumes `x-rcon: {standby: 1, size: SIZE}`, and deploy"));
+                }
                 let acknowledge = |last: v1::LossyFailover| v1::LossyFailover { acknowledged: last.acknowledged || request.rearm, ..last };
                 let last_failover = old.last_failover.clone().map(acknowledge);
                 v1::Replication { settings: Some(settings), last_failover, ..self.enter(old, old.phase()) }
@@ -85,7 +90,7 @@ impl<'a> Standbys<'a> {
             self.check_standby(&record, standby).map_err(|why| unfit(standby, why))?;
             record = with_nodes(record, Some(node), Some(standby));
         }
-        if old.is_none() && self.choose_standby(&record).is_none() {
+        if old.is_none_or(|old| !old.wants_standby()) && self.choose_standby(&record).is_none() {
             return Err(refusal(format!("no node can be the standby of volume `{name}`"), self.why_no_standby(&record)));
         }
         // A new step would cancel the first copy.
@@ -145,6 +150,9 @@ impl<'a> Standbys<'a> {
         let Some(record) = self.state.replication(started.id) else { return started.primary.map_or(Ok(true), |_| Err(superseded())) };
         let name = first_volume(record);
         let stalled = |why: String| {
+            if record.phase() == ReplicationPhase::RollingBack {
+                return refusal(format!("volume `{name}`: {why}"), "start it, and the rollback goes on; do not repeat the command");
+            }
             // Without a node, a repeated promotion would be that of the next standby.
             let command = match record.phase() {
                 ReplicationPhase::Promoting => format!("`rconctl volume promote {name} {}`", host(self.state, record, record.primary())),
@@ -156,6 +164,10 @@ impl<'a> Standbys<'a> {
         let error = self.error(record).filter(|_| self.has_lasted(record, PATIENCE_MS));
         let why = match record.phase() {
             ReplicationPhase::InDoubt => return Err(self.busy(record)),
+            ReplicationPhase::Active if started.is_rollback && record.primary() == started.primary => {
+                let failure = || refusal(format!("volume `{name}` stays as it was: {}", record.failure), "remove the cause, and try again");
+                return if record.failure.is_empty() { Ok(true) } else { Err(failure()) };
+            }
             ReplicationPhase::Active if started.awaits_snapshot && record.standby() == started.primary => {
                 if self.is_caught_up(record) && self.recovery_point(record) != started.outdated.as_ref() {
                     return Ok(true);
@@ -189,7 +201,7 @@ impl<'a> Standbys<'a> {
                 let is_failing = self.image(record.id, record.primary()).is_some_and(|image| !image.error.is_empty());
                 is_down(record.primary()).or(error.filter(|_| is_failing))
             }
-            ReplicationPhase::Converting => is_down(record.primary()),
+            ReplicationPhase::Converting | ReplicationPhase::RollingBack => is_down(record.primary()),
         };
         why.map_or(Ok(false), |why| Err(stalled(why)))
     }
@@ -234,7 +246,7 @@ impl<'a> Standbys<'a> {
     }
 
     /// A command needs an active record, or one in the phase that it begins.
-    fn check_phase(self, record: &v1::Replication, own: ReplicationPhase) -> Result<(), Failure> {
+    pub(super) fn check_phase(self, record: &v1::Replication, own: ReplicationPhase) -> Result<(), Failure> {
         let is_free = [ReplicationPhase::Active, own].contains(&record.phase()) && !self.state.is_replication_unconfirmed(record);
         if is_free { Ok(()) } else { Err(self.busy(record)) }
     }
@@ -248,9 +260,9 @@ impl<'a> Standbys<'a> {
     }
 
     fn check_unlabelled(self, record: &v1::Replication) -> Result<(), Failure> {
-        let Some(service) = self.labelling_service(record) else { return Ok(()) };
-        let message = format!("service `{service}` defines the standby of volume `{}`", first_volume(record));
-        Err(refusal(message, "change `x-rcon` in its Compose file, or the `rcon.standby` labels of its mount, first"))
+        let Some((service, _)) = self.requests(record).into_iter().next() else { return Ok(()) };
+        let message = format!("service `{service}` defines the size and the standby of volume `{}`", first_volume(record));
+        Err(refusal(message, "change `x-rcon` in its Compose file, or the `rcon.size` and `rcon.standby` labels of its mount, first"))
     }
 
     pub(super) fn named_node(self, reference: &str) -> Result<Option<NodeId>, Failure> {
@@ -300,5 +312,7 @@ fn updated(kept: v1::ReplicationSettings, asked: v1::ReplicationSettings) -> v1:
         failover: if asked.failover == 0 { kept.failover } else { asked.failover },
         failover_after_ms: or(asked.failover_after_ms, limits.failover_after_ms),
         max_loss_ms: or(asked.max_loss_ms, limits.max_loss_ms),
+        without_standby: false,
+        hourly_snapshots: kept.hourly_snapshots,
     }
 }

@@ -6,7 +6,7 @@ use rcon_proto::v1::{self, Arming, Failover, FenceOrder, ReplicationPhase};
 use rcon_state::migrate::is_outdated;
 use rcon_types::NodeId;
 
-use super::{Standbys, store};
+use super::{Standbys, rollback::undoes_rollback, store};
 use crate::volumes::tasks::is_down;
 
 /// How long a volume stays disarmed after a failover that may have lost writes, so that one fault does not lose them again and again.
@@ -96,7 +96,10 @@ impl<'a> Standbys<'a> {
         if self.state.node(node).is_some_and(|node| is_outdated(self.state, node)) {
             return Err("its standby's node is not upgraded".to_owned());
         }
-        self.recovery_point(record).filter(|point| !point.incomplete).ok_or("its standby has no complete snapshot")?;
+        let point = self.recovery_point(record).filter(|point| !point.incomplete).ok_or("its standby has no complete snapshot")?;
+        if undoes_rollback(record, point) {
+            return Err("its standby has no snapshot from after the rollback".to_owned());
+        }
         self.check_contents(record)?;
         self.check_destination(record, node)?;
         let left = self.claims_left_behind(record).into_iter().find(|claim| self.is_writer(record, claim));

@@ -1,4 +1,4 @@
-//! Standbys that a service asks for with the labels of its mounts.
+//! Images and standbys that a service asks for with the labels of its mounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::{
 
 pub(super) const ADD_MANAGERS: &str = "add managers with `rconctl node promote NODE`, or use `failover: lossless`";
 
-/// Returns whether a service asks for a standby.
+/// Returns whether a service asks for an image.
 ///
 /// # Errors
 /// When a label is wrong, or the service could not run from that standby.
@@ -26,26 +26,27 @@ pub fn validate(spec: &v1::ServiceSpec) -> Result<bool, Failure> {
     let refuse = |volume: &v1::VolumeMount, why: &str| {
         Failure::new(FailureKind::InvalidArgument, format!("volume `{}`: {why}", volume.name.escape_debug())).field("--mount")
     };
-    let (mut replicated, mut failover) = (BTreeSet::new(), None);
+    let (mut sized, mut replicated, mut failover) = (BTreeSet::new(), BTreeSet::new(), None);
     for mount in spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.mounts) {
         let Some(v1::mount::Source::Volume(volume)) = &mount.source else { continue };
         let Some(settings) = volume.replication().map_err(|why| refuse(volume, &why))? else { continue };
         if settings.is_auto() {
             spec.task.iter().try_for_each(|task| check_fence(&volume.name, task))?;
         }
-        if *failover.get_or_insert(settings.failover().word()) != settings.failover().word() {
+        if !settings.without_standby && *failover.get_or_insert(settings.failover().word()) != settings.failover().word() {
             return Err(refuse(volume, "the volumes of a service move together, so they need the same `failover`"));
         }
-        replicated.insert(&volume.name);
+        sized.insert(&volume.name);
+        replicated.extend((!settings.without_standby).then_some(&volume.name));
         let varies = volume.name.contains("{{") && [".Node", ".Task.ID", ".Task.Name"].iter().any(|field| volume.name.contains(field));
         if spec.mode().is_global() {
-            return Err(refuse(volume, "a global service has a volume on each node, which cannot have a standby"));
+            return Err(refuse(volume, "a global service has a volume on each node, which cannot have a standby or a size"));
         } else if volume.is_external() {
-            return Err(refuse(volume, "a volume with a driver or driver options cannot have a standby"));
+            return Err(refuse(volume, "a volume with a driver or driver options cannot have a standby or a size"));
         } else if volume.name.is_empty() || varies {
-            return Err(refuse(volume, "a volume with a standby needs a name that is the same for every task and node"));
-        } else if replicated.len() > MAX_IMAGE_VOLUMES {
-            return Err(refuse(volume, &format!("a service has at most {MAX_IMAGE_VOLUMES} volumes with a standby")));
+            return Err(refuse(volume, "a volume with a standby or a size needs a name that is the same for every task and node"));
+        } else if sized.len() > MAX_IMAGE_VOLUMES {
+            return Err(refuse(volume, &format!("a service has at most {MAX_IMAGE_VOLUMES} volumes with a standby or a size")));
         }
     }
     let written = spec.task.iter().flat_map(v1::TaskSpec::named_volumes).filter(|(mount, volume)| !mount.read_only && !volume.is_shared());
@@ -55,7 +56,7 @@ pub fn validate(spec: &v1::ServiceSpec) -> Result<bool, Failure> {
             let why = format!("it has no standby, so it would not match `{}` after a promotion", with.name.escape_debug());
             Err(refuse(without, &why).hint(format!("give it a standby too ({STANDBY_LABEL}=1), or mount it read-only")))
         }
-        None => Ok(!replicated.is_empty()),
+        None => Ok(!sized.is_empty()),
     }
 }
 
@@ -89,17 +90,20 @@ pub(in crate::volumes) fn warnings(state: &State, before: Option<&v1::ServiceSpe
     let (wanted, earlier) = (labelled(spec.task.as_ref()), labelled(before.and_then(|before| before.task.as_ref())));
     let may_run = |node: &v1::Node| constraint::satisfied(spec.task.as_ref(), node) && supports_platform(spec.task.as_ref(), node);
     let suitable = || state.nodes().filter(|(_, node)| is_capable(node) && may_run(node)).count();
-    let alone = wanted.first().filter(|_| suitable() < 2).map(|name| {
+    let alone = wanted.iter().find(|(_, has_standby)| **has_standby).filter(|_| suitable() < 2).map(|(name, _)| {
         let (name, service) = (name.escape_debug(), &spec.name);
         format!(
             "volume `{name}` has no standby until two nodes support btrfs, and satisfy the constraints and platforms of service `{service}`"
         )
     });
-    let kept = earlier.difference(&wanted).map(|name| name.escape_debug());
-    kept.map(|name| format!("volume `{name}` keeps its standby until `rconctl volume replicate --off {name}`"))
-        .chain(alone)
-        .chain(blocked_services(state, spec))
-        .collect()
+    let kept = earlier.iter().filter(|(name, _)| !wanted.contains_key(**name)).map(|(name, has_standby)| {
+        let (name, what) = (name.escape_debug(), if *has_standby { "standby" } else { "size and its snapshots" });
+        format!("volume `{name}` keeps its {what} until `rconctl volume replicate --off {name}`")
+    });
+    let replicated = state.replications().filter(|record| record.wants_standby() && record.primary().is_some());
+    let lost: BTreeSet<&String> = replicated.flat_map(|record| &record.volumes).filter(|name| wanted.get(name.as_str()) == Some(&false)).collect();
+    let lost = lost.into_iter().map(|name| format!("volume `{name}` loses its standby, as it has a size without `{STANDBY_LABEL}=1`"));
+    kept.chain(lost).chain(alone).chain(blocked_services(state, spec)).collect()
 }
 
 /// Warns of the services that would write to volumes both inside and outside an image, judging by their first slots.
@@ -107,12 +111,14 @@ fn blocked_services(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
     let (service_name, service_labels) = (spec.name.clone(), spec.labels.clone());
     let own = v1::Template { service_name, service_labels, mode: spec.mode, task: spec.task.clone(), ..Default::default() };
     let volumes = |template: &v1::Template| mounts::of_slot(state, template, 1, None);
-    let wanted: Vec<String> = volumes(&own).into_iter().filter(|volume| volume.standby.is_some()).map(|volume| volume.name).collect();
+    let asks_for_standby = |volume: &mounts::SlotVolume| volume.standby.is_some_and(|settings| !settings.without_standby);
+    let wanted: Vec<String> = volumes(&own).into_iter().filter(asks_for_standby).map(|volume| volume.name).collect();
     let warning = |template: &v1::Template| {
         let mut written = volumes(template);
         written.retain(|volume| volume.is_for_standby() && volume.standby.is_none());
         written.iter().filter(|volume| template.service_name == spec.name || wanted.contains(&volume.name)).find_map(|volume| {
-            let images = state.replications().filter(|record| record.primary().is_some()).map(|record| &record.volumes).chain([&wanted]);
+            let replicated = state.replications().filter(|record| record.wants_standby() && record.primary().is_some());
+            let images = replicated.map(|record| &record.volumes).chain([&wanted]);
             let image: Vec<&String> = images.filter(|names| names.contains(&volume.name)).flatten().collect();
             let other = written.iter().find(|other| !image.is_empty() && !image.contains(&&other.name))?;
             Some(format!(
@@ -126,18 +132,18 @@ fn blocked_services(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
     others.chain([&own]).filter(|template| !template.mode().is_global()).filter_map(warning).collect()
 }
 
-/// The sources of the mounts that ask for a standby.
-fn labelled(task: Option<&v1::TaskSpec>) -> BTreeSet<&str> {
+/// The sources of the mounts that ask for an image, and whether that has a standby.
+fn labelled(task: Option<&v1::TaskSpec>) -> BTreeMap<&str, bool> {
     let volumes = task.into_iter().flat_map(v1::TaskSpec::named_volumes).map(|(_, volume)| volume);
-    volumes.filter(|volume| matches!(volume.replication(), Ok(Some(_)))).map(|volume| volume.name.as_str()).collect()
+    volumes.filter_map(|volume| Some((volume.name.as_str(), !volume.replication().ok()??.without_standby))).collect()
 }
 
 /// Whether a node can hold the images that a template asks for.
 pub(crate) fn supports(template: &v1::Template, node: &v1::Node) -> bool {
-    is_capable(node) || !wants_standby(template)
+    is_capable(node) || !wants_image(template)
 }
 
-fn wants_standby(template: &v1::Template) -> bool {
+fn wants_image(template: &v1::Template) -> bool {
     !labelled(template.task.as_ref()).is_empty()
 }
 
@@ -148,9 +154,13 @@ fn combined(volumes: impl Iterator<Item = v1::ReplicationSettings>) -> Option<v1
 
 /// Of each setting, the value that risks less.
 fn safer(one: v1::ReplicationSettings, other: v1::ReplicationSettings) -> v1::ReplicationSettings {
-    let (size_bytes, interval_ms) = (one.size_bytes.max(other.size_bytes), one.interval_ms.min(other.interval_ms));
+    let size_bytes = one.size_bytes.max(other.size_bytes);
+    let hourly_snapshots = one.hourly_snapshots.or(other.hourly_snapshots).map(|_| one.hourly_limit().max(other.hourly_limit()));
+    // A mount without a standby has no say in how that works.
+    let [one, other] = [(one, other), (other, one)].map(|(own, other)| if own.without_standby { other } else { own });
+    let interval_ms = one.interval_ms.min(other.interval_ms);
     let caution = |settings: &v1::ReplicationSettings| (!settings.is_auto(), settings.failover() == Failover::Manual);
-    let mut safer = v1::ReplicationSettings { size_bytes, interval_ms, ..std::cmp::max_by_key(other, one, caution) };
+    let mut safer = v1::ReplicationSettings { size_bytes, interval_ms, hourly_snapshots, ..std::cmp::max_by_key(other, one, caution) };
     if safer.is_auto() {
         safer.failover_after_ms = one.silence_limit_ms().max(other.silence_limit_ms());
         safer.max_loss_ms = one.loss_limit_ms().min(other.loss_limit_ms());
@@ -162,7 +172,7 @@ impl Standbys<'_> {
     /// A record that the labels of the assigned tasks call for. The values are those of their services, which change without a new task.
     pub(super) fn follow_labels(self) -> Option<v1::Replication> {
         let state = self.state;
-        let templates = state.templates().filter(|template| wants_standby(template));
+        let templates = state.templates().filter(|template| wants_image(template));
         let services: BTreeSet<ServiceId> = templates.filter_map(|template| ServiceId::from_slice(&template.service_id).ok()).collect();
         let mut wanted: BTreeMap<(NodeId, String), v1::ReplicationSettings> = BTreeMap::new();
         let mut groups: Vec<(NodeId, Vec<String>)> = Vec::new();
@@ -190,6 +200,9 @@ impl Standbys<'_> {
             volumes.extend(existing.into_iter().flat_map(|record| record.volumes.clone()));
             volumes.sort();
             let settings = combined(volumes.iter().filter_map(|name| wanted.get(&(node, name.clone())).copied()))?;
+            // A service that has no task at the moment keeps the standby that it asks for.
+            let asked = existing.into_iter().flat_map(|record| self.requests(record)).find(|(_, asked)| !asked.without_standby);
+            let settings = asked.filter(|_| settings.without_standby).map_or(settings, |(_, asked)| safer(settings, asked));
             match existing {
                 // The node may have them in an image that the cluster has lost the record of.
                 None if state.epoch() > 1 && !self.reports.contains_key(&node) => None,
@@ -203,11 +216,12 @@ impl Standbys<'_> {
         })
     }
 
-    /// A service whose labels ask for this standby.
-    pub(super) fn labelling_service(self, record: &v1::Replication) -> Option<String> {
-        self.claims(record).find_map(|claim| {
+    /// The services whose labels ask for this image, and their settings.
+    pub(super) fn requests(self, record: &v1::Replication) -> Vec<(String, v1::ReplicationSettings)> {
+        let request = |claim: &v1::VolumeClaim| {
             let volumes = mounts::of_slot(self.state, mounts::current_template(self.state, &claim.service)?, claim.slot, claim.node());
-            volumes.iter().any(|volume| volume.name == claim.name && volume.standby.is_some()).then(|| claim.service.clone())
-        })
+            Some((claim.service.clone(), volumes.iter().find(|volume| volume.name == claim.name)?.standby?))
+        };
+        self.claims(record).filter_map(request).collect()
     }
 }

@@ -47,6 +47,10 @@ impl Standbys<'_> {
         match record.phase() {
             ReplicationPhase::Ended if is_disposable => ReplicaAction::Discard,
             ReplicationPhase::Ended | ReplicationPhase::InDoubt => ReplicaAction::Wait,
+            // Its snapshots go with its volumes. An image that cannot be read reports none.
+            _ if record.primary().is_none() && !record.wants_standby() && is_disposable && image.is_some_and(is_readable) => {
+                ReplicaAction::Discard
+            }
             _ if record.primary().is_none() || self.state.is_replication_unconfirmed(record) => ReplicaAction::Wait,
             // A volume that has lost its files must not replace the standby's.
             _ if record.standby() == Some(node) && self.copies(record).iter().any(|copy| self.state.is_copy_missing(copy)) => {
@@ -60,7 +64,9 @@ impl Standbys<'_> {
             _ if record.primary() != Some(node) => ReplicaAction::Wait,
             ReplicationPhase::Promoting => ReplicaAction::Promote,
             ReplicationPhase::Converting if tasks().all(|task| awaits_image(task, record)) => ReplicaAction::Convert,
-            ReplicationPhase::Converting => ReplicaAction::Wait,
+            ReplicationPhase::RollingBack if tasks().next().is_none() => ReplicaAction::RollBack,
+            // No snapshot of a rollback's term may have the files that it replaces.
+            ReplicationPhase::Converting | ReplicationPhase::RollingBack => ReplicaAction::Wait,
             ReplicationPhase::HandingOver if tasks().next().is_none() => ReplicaAction::HandOver,
             ReplicationPhase::Reverting if tasks().next().is_none() => ReplicaAction::Revert,
             ReplicationPhase::Active | ReplicationPhase::HandingOver | ReplicationPhase::Reverting => ReplicaAction::Serve,
@@ -72,7 +78,7 @@ impl Standbys<'_> {
         record.phase() == ReplicationPhase::Active
             && self.is_ready(record.primary())
             && !self.lacks_copy(record)
-            && self.is_caught_up(record)
+            && (self.is_caught_up(record) || !record.wants_standby())
     }
 
     /// Whether the standby is up, and has a snapshot from about the time of the current step or later.
@@ -88,5 +94,9 @@ impl Standbys<'_> {
 /// Whether a readable image has no snapshot, and its node has stopped receiving.
 fn stays_empty(image: &v1::ReplicaStatus) -> bool {
     let is_idle = (image.action() == ReplicaAction::Wait && image.done) || image.action() == ReplicaAction::Discard;
-    is_idle && image.term.is_some() && image.newest.is_none() && image.error.is_empty()
+    is_idle && is_readable(image) && image.newest.is_none()
+}
+
+const fn is_readable(image: &v1::ReplicaStatus) -> bool {
+    image.term.is_some() && image.error.is_empty()
 }

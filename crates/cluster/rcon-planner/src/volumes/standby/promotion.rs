@@ -6,7 +6,7 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, NodeId};
 
-use super::{GRACE_MS, Standbys, Started, first_volume, host, refusal, slots::users, store, with_nodes};
+use super::{GRACE_MS, Standbys, Started, first_volume, host, refusal, rollback::undoes_rollback, slots::users, store, with_nodes};
 use crate::volumes::{
     Decision,
     commands::{self, check_ready, obsolete},
@@ -64,6 +64,11 @@ impl Standbys<'_> {
         } else {
             self.check_capacity(&record, node).and_then(|()| self.check_names(&record, node)).map_err(unfit)?;
         }
+        if request.is_move && !old.wants_standby() {
+            // The destination is its standby for this hand-over only. The scrub waits for the first copy, while the slots run.
+            let is_begun = record == old && (old.awaits_scrub || old.phase() == ReplicationPhase::HandingOver);
+            return Ok(Decision { edit: if is_begun { Default::default() } else { store(self.begin_hand_over(&record, false)) }, answer });
+        }
         if request.is_move && (record != old || self.recovery_point(&record).is_none()) {
             // A new step leaves the error of an earlier attempt behind, but would restart a copy that is going well.
             let edit = if record == old && self.error(&old).is_none() {
@@ -100,6 +105,7 @@ impl Standbys<'_> {
         // Where history was lost, the last primary may be any host that does not answer.
         answer.change.needs_confirmation = !is_up || !is_recorded || old.phase() == ReplicationPhase::InDoubt;
         answer.change.loses_writes = true;
+        answer.change.warnings.extend(undoes_rollback(&old, snapshot).then(|| format!("this undoes the last rollback of volume `{name}`")));
         answer.change.warnings.extend(
             old.volumes.iter().filter(|other| !snapshot.volumes.contains(other)).map(|other| {
                 format!("the snapshot is older than volume `{other}`, which stays on node {source}; its slots will wait for it")
@@ -150,7 +156,7 @@ impl Standbys<'_> {
             let (volume, from_node) = (first_volume(record).to_owned(), request.from_node.clone());
             v1::PromoteVolumeRequest { volume, from_node, dry_run, host_is_off, accept_loss, ..Default::default() }
         };
-        Ok((node, records.map(single).collect()))
+        Ok((node, records.filter(|record| record.wants_standby()).map(single).collect()))
     }
 
     /// The refusal to promote an empty standby. It names the former standby with the newest snapshot.
@@ -264,7 +270,7 @@ impl Standbys<'_> {
         let state = self.state;
         let mut record = with_nodes(self.enter(old, ReplicationPhase::Promoting), Some(node), standby);
         (record.term, record.promoted) = (self.next_term(old), Some(v1::ReplicaSnapshot { sealed_step: None, ..snapshot.clone() }));
-        record.failed_hand_overs = 0;
+        (record.failed_hand_overs, record.rollback_to) = (0, 0);
         record.awaits_lease |= old.arming() == v1::Arming::Armed && standby.is_none();
         record.volumes.retain(|name| snapshot.volumes.contains(name));
         let (copies, mut edit) = (self.copies(old), v1::EditVolumes::default());

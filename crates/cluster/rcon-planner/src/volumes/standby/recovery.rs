@@ -42,7 +42,8 @@ impl Standbys<'_> {
             let oldest = generations.map(|generation| v1::Term { epoch: generation.epoch, index: generation.index }).min();
             oldest > record.step && oldest.is_some_and(|oldest| oldest.epoch >= self.state.epoch())
         };
-        let adopted = || v1::Replication { term: self.next_term(record), promoted: None, ..self.enter(record, ReplicationPhase::Active) };
+        let active = || self.enter(record, ReplicationPhase::Active);
+        let adopted = || v1::Replication { term: self.next_term(record), promoted: None, rollback_to: 0, ..active() };
         self.copies(record).iter().any(is_adopted).then(adopted)
     }
 
@@ -83,6 +84,10 @@ impl Standbys<'_> {
             }
             [] if term == record.term => match record.phase() {
                 ReplicationPhase::Promoting | ReplicationPhase::Converting => record.phase(),
+                // The primary had not begun the rollback, and nobody waits for it any more.
+                _ if record.rollback_to != 0 && self.image(record.id, record.primary()).is_some_and(|own| !own.live_volumes.is_empty()) => {
+                    ReplicationPhase::Active
+                }
                 // The volumes were converted back after the backup.
                 _ if self.is_ready(record.primary()) && self.copies(record).iter().all(is_plain) => return Some(store(detached(&known))),
                 _ => ReplicationPhase::Active,

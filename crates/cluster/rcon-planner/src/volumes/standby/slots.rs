@@ -21,13 +21,13 @@ pub(in crate::volumes) fn check_slot(state: &State, volumes: &[SlotVolume], node
         let name = &volume.name;
         let is_apart = |other: &&SlotVolume| {
             let is_joining = volume.standby.and(other.standby).is_some() && state.replication_of(&other.name, node).is_none();
-            volume.writable && other.is_for_standby() && !record.volumes.contains(&other.name) && !is_joining
+            record.wants_standby() && volume.writable && other.is_for_standby() && !record.volumes.contains(&other.name) && !is_joining
         };
         let why = match (record.phase(), volumes.iter().find(is_apart)) {
             _ if state.is_replication_unconfirmed(record) => format!("{UNCONFIRMED}; {}", unconfirmed_remedy(state, record)),
             (ReplicationPhase::InDoubt, _) => format!("{IN_DOUBT}; {}", doubt_remedy(state, record)),
             (ReplicationPhase::Converting | ReplicationPhase::Reverting, _) => "is being converted".to_owned(),
-            (ReplicationPhase::HandingOver | ReplicationPhase::Promoting, _) => String::new(),
+            (ReplicationPhase::HandingOver | ReplicationPhase::Promoting | ReplicationPhase::RollingBack, _) => String::new(),
             (_, Some(other)) => format!(
                 "has a standby that lacks volume `{}`, which the slot also writes to; give both mounts the label `{STANDBY_LABEL}=1` and a \
                  size, or run `rconctl volume replicate --off {name}`",

@@ -47,6 +47,10 @@ impl Standbys<'_> {
                 image if image.done => Some(store(self.ended(record))),
                 image => (!image.error.is_empty() && !image.live_volumes.is_empty()).then(|| store(self.abandon(record, &image.error))),
             },
+            ReplicationPhase::RollingBack => match self.answer(record, ReplicaAction::RollBack)? {
+                image if image.done => Some(store(self.enter(record, ReplicationPhase::Active))),
+                image => (!image.error.is_empty()).then(|| store(self.abandon(record, &image.error))),
+            },
             ReplicationPhase::Ended => None,
         }
     }
@@ -126,7 +130,7 @@ impl Standbys<'_> {
         }
         let former_ids: Vec<_> = record.former_ids.iter().filter(|id| NodeId::from_slice(id).is_ok_and(may_have_it)).cloned().collect();
         // The order of the nodes that were tried matters until one of them works.
-        let is_settled = record.primary().is_none() || self.recovery_point(record).is_some();
+        let is_settled = record.primary().is_none() || !record.wants_standby() || self.recovery_point(record).is_some();
         (is_settled && former_ids != record.former_ids).then(|| store(v1::Replication { former_ids, ..record.clone() }))
     }
 }

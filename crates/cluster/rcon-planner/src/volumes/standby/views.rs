@@ -21,6 +21,8 @@ const EXPLAINED_NODES: usize = 3;
 const FIRST_COPY_MS: u64 = 3_600_000;
 /// How long an automatic failover is shown.
 const NOTICE_MS: u64 = 7 * 86_400_000;
+/// How long it is shown that snapshots have given way.
+const HISTORY_CUT_MS: u64 = 86_400_000;
 
 impl Standbys<'_> {
     /// The replications that have a primary.
@@ -100,7 +102,9 @@ impl Standbys<'_> {
         let (size_bytes, used_bytes) = self.image(record.id, record.primary()).map_or((0, 0), |image| (image.size_bytes, image.used_bytes));
         let (armed, (notice, notice_remedy)) = (self.is_armed(record), self.notice(record).unwrap_or_default());
         let is_moving = armed || (self.last_snapshot(record).is_some() && self.accepts_last_snapshot(record));
+        let mut images = [record.primary(), record.standby()].into_iter().filter_map(|node| self.image(record.id, node));
         v1::ReplicationView {
+            is_history_cut: images.any(|image| image.history_cut_ms != 0 && self.now_ms.abs_diff(image.history_cut_ms) < HISTORY_CUT_MS),
             armed,
             awaits_operator: !self.is_ready(record.primary()) && !is_moving,
             notice,
@@ -155,6 +159,9 @@ impl Standbys<'_> {
             (format!("volume `{name}` is not available on node {source}"), format!("bring it back{advice}"))
         } else if state.is_replication_unconfirmed(record) {
             (format!("volume `{name}` {}", slots::UNCONFIRMED), slots::unconfirmed_remedy(state, record))
+        } else if !record.wants_standby() {
+            let error = self.error(record).or_else(|| has_no_image.then(|| format!("node {source}: the volume is not in it")))?;
+            (format!("the image of volume `{name}` fails on {error}"), "run `rconctl doctor` there, and remove the cause".to_owned())
         } else if has_no_image {
             let remedy = format!(
                 "use the standby with `rconctl volume promote --accept-loss {name}`, or delete it with \
