@@ -159,7 +159,11 @@ impl v1::VolumeMount {
             Some("1") => false,
             Some(_) => return Err(format!("{STANDBY_LABEL} must be 0 or 1")),
         };
-        let hourly_snapshots = self.hourly_snapshots()?;
+        let hourly_snapshots = match self.labels.get(SNAPSHOTS_LABEL).map(|text| text.parse::<u32>()) {
+            None => None,
+            Some(Ok(count @ 0..=MAX_HOURLY_SNAPSHOTS)) => Some(count),
+            Some(_) => return Err(format!("{SNAPSHOTS_LABEL} must be a number from 0 to {MAX_HOURLY_SNAPSHOTS}")),
+        };
         let (label, size) = match [SIZE_LABEL, STANDBY_SIZE_LABEL].map(|label| self.labels.get_key_value(label)) {
             [Some(_), Some(_)] => return Err(format!("{SIZE_LABEL} and {STANDBY_SIZE_LABEL} both set the size; remove one")),
             [Some(size), None] => size,
@@ -168,8 +172,8 @@ impl v1::VolumeMount {
             [None, _] => return Err(format!("a volume with a standby or snapshots needs a size, such as {SIZE_LABEL}=20G")),
         };
         let ByteSize(size_bytes) = size.parse::<ByteSize>().map_err(|error| format!("{label}: {error}"))?;
-        let image =
-            v1::ReplicationSettings { size_bytes, interval_ms: DEFAULT_INTERVAL_MS, without_standby, hourly_snapshots, ..Default::default() };
+        let interval_ms = DEFAULT_INTERVAL_MS;
+        let image = v1::ReplicationSettings { size_bytes, interval_ms, without_standby, hourly_snapshots, ..Default::default() };
         if without_standby {
             return image.check().map(|()| Some(image));
         }
@@ -178,19 +182,13 @@ impl v1::VolumeMount {
             parsed.ok_or_else(|| format!("{label} must be a duration such as 30s"))
         };
         let settings = v1::ReplicationSettings {
-            interval_ms: duration(INTERVAL_LABEL, DEFAULT_INTERVAL_MS)?,
+            interval_ms: duration(INTERVAL_LABEL, interval_ms)?,
             failover: self.labels.get(FAILOVER_LABEL).map_or(Ok(Failover::Unspecified), |text| text.parse())?.into(),
             failover_after_ms: duration(FAILOVER_AFTER_LABEL, 0)?,
             max_loss_ms: duration(MAX_LOSS_LABEL, 0)?,
             ..image
         };
         settings.check().map(|()| Some(settings))
-    }
-
-    fn hourly_snapshots(&self) -> Result<Option<u32>, String> {
-        let parse = |text: &String| text.parse().ok().filter(|count| *count <= MAX_HOURLY_SNAPSHOTS);
-        let refusal = || format!("{SNAPSHOTS_LABEL} must be a number from 0 to {MAX_HOURLY_SNAPSHOTS}");
-        self.labels.get(SNAPSHOTS_LABEL).map(|text| parse(text).ok_or_else(refusal)).transpose()
     }
 }
 
@@ -263,7 +261,9 @@ impl v1::ReplicaOrder {
         match self.action() {
             ReplicaAction::Wait => Ok(()),
             _ if replication.term < image.term => Err("the node has a later copy than the managers know of"),
-            ReplicaAction::Serve | ReplicaAction::HandOver | ReplicaAction::RollBack if !is_live => Err("the node does not have the volume's image"),
+            ReplicaAction::Serve | ReplicaAction::HandOver | ReplicaAction::RollBack if !is_live => {
+                Err("the node does not have the volume's image")
+            }
             ReplicaAction::Serve if image.is_sealed_in(replication) => Err("the node has sent its last snapshot"),
             ReplicaAction::SetAside if replication.term == image.term && is_live => Err("the node has the current copy"),
             ReplicaAction::Promote if is_live && replication.term != image.term => Err("the node still has an earlier copy of the volume"),

@@ -96,7 +96,7 @@ impl ClusterVolumes {
         let v1::ReplicationChange { slots, node_id, warnings, .. } = self.control.promote_volume(request).await?;
         if let Some(other) = plan.volumes.first() {
             let rest = v1::MoveVolumeRequest { volume: other.name.clone(), to: asked.to.clone(), from: from_node };
-            let during = format!("volume `{}` was moved, and its slots wait for `rconctl volume move {} {}`", asked.volume, rest.volume, rest.to);
+            let during = format!("only `{}` was moved; its slots wait for `rconctl volume move {} {}`", asked.volume, rest.volume, rest.to);
             let moved = Box::pin(self.relocate(&rest)).await.map_err(|failure| failure.during(during))?;
             return Ok(v1::VolumeView { name: asked.volume.clone(), ..moved });
         }

@@ -44,16 +44,18 @@ pub fn apply(definition: Field<'_>, volume: &mut v1::VolumeMount) {
 /// Adds the `backup` in the `x-rcon` of a volume or a service to its labels.
 pub fn add_backup(extensions: Field<'_>, labels: &mut BTreeMap<String, String>) {
     let backup = extensions.get("backup");
-    let (label, value) = match (backup.text(), backup.get("command").strings()) {
+    let (label, value) = match (backup.text(), backup.get("command")) {
         _ if !backup.is_present() => return,
         (Some(word), _) => (BACKUP_LABEL, word.to_owned()),
-        (None, command) if command.is_empty() => return backup.error("`command` is missing", "write a command that prints a dump"),
-        (None, command) => (BACKUP_COMMAND_LABEL, serde_json::Value::from(command).to_string()),
+        (None, command) if command.text().is_some() => (BACKUP_COMMAND_LABEL, command.string()),
+        (None, command) if command.items().next().is_some() && command.items().all(|word| word.text().is_some()) => {
+            (BACKUP_COMMAND_LABEL, serde_json::Value::from(command.strings()).to_string())
+        }
+        _ => return backup.error("`command` is missing", "write a shell command or a list of words that prints a dump"),
     };
-    if let Some(other) = [BACKUP_LABEL, BACKUP_COMMAND_LABEL].into_iter().find(|other| labels.contains_key(*other)) {
-        backup.error(format!("the label `{other}` sets this too"), "remove the label");
+    if labels.insert(label.to_owned(), value).is_some() {
+        backup.error(format!("the label `{label}` sets this too"), "remove the label");
     }
-    labels.insert(label.to_owned(), value);
 }
 
 /// Whether an extension asks for a standby.
@@ -65,6 +67,7 @@ pub fn is_requested(key: &str, value: &Node) -> bool {
 /// The labels of a service or its containers accept any key, and give no volume a standby.
 pub fn refuse_misplaced(service: Field<'_>) {
     let owners = [service, service.get("deploy")].into_iter();
-    let labels = owners.flat_map(|owner| [STANDBY_LABEL, FAILOVER_LABEL, SIZE_LABEL, SNAPSHOTS_LABEL].map(|label| owner.get("labels").get(label)));
+    let labels =
+        owners.flat_map(|owner| [STANDBY_LABEL, FAILOVER_LABEL, SIZE_LABEL, SNAPSHOTS_LABEL].map(|label| owner.get("labels").get(label)));
     labels.filter(|label| label.is_present()).for_each(|label| label.error("a standby or a size has no effect here", HINT));
 }

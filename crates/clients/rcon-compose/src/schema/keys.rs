@@ -18,7 +18,7 @@ const DURATION: Kind = Scalar(scalars::duration);
 const SIZE: Kind = Scalar(scalars::size);
 const MODE: Kind = Scalar(scalars::mode);
 const EXTERNAL: Kind = Either(&FLAG, &Object(&[("name", TEXT)]));
-const BACKUP: Kind = Either(&Choice(&["pause", "off"]), &Object(&[("command", Short(short::shell, &TEXTS))]));
+const BACKUP: Kind = Either(&Choice(&["pause", "off"]), &Object(&[("command", Any)]));
 const ROUTE: Kind = Object(&[
     ("host path protocol tls redirect", TEXT),
     ("port", INTEGER),

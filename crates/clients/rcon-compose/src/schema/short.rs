@@ -46,14 +46,6 @@ pub fn words(node: &Node, text: &str) -> Checked {
     Ok(Value::List(words.into_iter().map(|word| node.derive_text(word)).collect()))
 }
 
-/// A command that is written as text runs in a shell.
-pub fn shell(node: &Node, text: &str) -> Checked {
-    if text.trim().is_empty() {
-        return Err(node.position.problem("the command is empty", "write one, or remove the key"));
-    }
-    Ok(Value::List(["/bin/sh", "-c", text].map(|word| node.derive_text(word)).into()))
-}
-
 /// One entry for each port of `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`.
 pub fn port_entries(node: &Node, text: &str) -> Result<Vec<Node>, Problem> {
     let hint = "write [[ADDRESS:]PUBLISHED:]TARGET[/udp], such as 8080:80";

@@ -59,13 +59,17 @@ pub(super) async fn start(
     Ok(started)
 }
 
+async fn finish(shared: &Shared, started: &Started) -> Result<Reports, Failure> {
+    until(shared, |standbys| standbys.has_finished(started)).await
+}
+
 /// Waits through a change of the leader.
-pub(super) async fn finish(shared: &Shared, started: &Started) -> Result<Reports, Failure> {
+pub(super) async fn until(shared: &Shared, is_done: impl Fn(Standbys<'_>) -> Result<bool, Failure>) -> Result<Reports, Failure> {
     let mut answered = Instant::now();
     loop {
         match all_reports(shared).await {
             Ok(reports) => {
-                if standbys(&shared.replica.state(), &reports).has_finished(started)? {
+                if is_done(standbys(&shared.replica.state(), &reports))? {
                     return Ok(reports);
                 }
                 answered = Instant::now();

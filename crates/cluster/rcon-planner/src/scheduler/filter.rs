@@ -72,7 +72,9 @@ impl Filter {
         let nodes = if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
         match self {
             Self::Available => format!("{nodes} not available for new tasks"),
-            Self::Standbys => format!("no support for volumes with a standby or a size on {nodes}: they need btrfs, btrfs-progs and loop devices"),
+            Self::Standbys => {
+                format!("no support for volumes with a standby or a size on {nodes}: they need btrfs, btrfs-progs and loop devices")
+            }
             Self::Resources => format!("insufficient resources on {nodes}"),
             Self::MissingDevices => format!("insufficient resources on {nodes}: missing CDI devices"),
             Self::ReservedDevices => format!("insufficient resources on {nodes}: CDI devices reserved by other tasks"),

@@ -44,11 +44,13 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
         // Without a standby, its slots may write to other volumes too. Those follow it, the ones in images first.
         let mut others = if image.wants_standby() || node == to { Vec::new() } else { companions(state, source, node) };
         others.retain(|copy| !image.volumes.contains(&copy.name));
-        others.iter().try_for_each(|copy| refuse_path(state, &copy.name, to).and_then(|()| check_destination(state, copy, to).map(drop)))?;
+        for copy in &others {
+            refuse_path(state, &copy.name, to).and_then(|()| check_destination(state, copy, to))?;
+        }
         others.sort_by_key(|copy| state.replication_of(&copy.name, node).is_none());
         let volumes = others.iter().map(|copy| v1::MovedVolume { name: copy.name.clone(), ..Default::default() }).collect();
-        let answer =
-            v1::VolumeMove { phase: VolumeMovePhase::Replicated.into(), from_node_id: source.node_id.clone(), volumes, ..Default::default() };
+        let phase = VolumeMovePhase::Replicated.into();
+        let answer = v1::VolumeMove { phase, from_node_id: source.node_id.clone(), volumes, ..Default::default() };
         return Ok(Decision { answer, ..Decision::default() });
     }
     let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return arrived(state, name, to) };

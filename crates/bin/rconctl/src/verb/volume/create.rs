@@ -1,7 +1,10 @@
 //! `rconctl volume create`
 
 use clap::Args as ClapArgs;
-use rcon_proto::{replication::{SIZE_LABEL, STANDBY_LABEL}, v1};
+use rcon_proto::{
+    replication::{SIZE_LABEL, STANDBY_LABEL},
+    v1,
+};
 
 use super::node::NodeFlag;
 use crate::{

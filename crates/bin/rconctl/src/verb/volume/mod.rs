@@ -18,7 +18,6 @@ mod relocate;
 mod replicate;
 mod restore;
 mod rm;
-mod rollback;
 mod snapshot;
 pub mod standby;
 
@@ -54,10 +53,10 @@ pub enum Volume {
     /// Run the services of a volume, or of all volumes of a node, on the standby
     Promote(promote::Args),
     /// Create, list or remove the snapshots of a volume with a size
-    #[command(subcommand)]
+    #[command(subcommand, after_help = "Example: rconctl volume snapshot ls data")]
     Snapshot(snapshot::Snapshot),
     /// Put a snapshot in the place of a volume's files
-    Rollback(rollback::Args),
+    Rollback(snapshot::Rollback),
     /// Create, list or check the backups in the repository
     Backup(backup::Args),
     /// Restore a volume from the repository
@@ -87,8 +86,8 @@ impl Volume {
             Self::Move(args) => relocate::run(args, agent).await,
             Self::Replicate(args) => Box::pin(replicate::run(args, agent)).await,
             Self::Promote(args) => Box::pin(promote::run(args, agent)).await,
-            Self::Snapshot(verb) => Box::pin(verb.run(agent)).await,
-            Self::Rollback(args) => Box::pin(rollback::run(args, agent)).await,
+            Self::Snapshot(verb) => Box::pin(snapshot::run(verb, agent)).await,
+            Self::Rollback(args) => Box::pin(snapshot::roll_back(args, agent)).await,
             Self::Backup(args) => Box::pin(backup::run(args, agent)).await,
             Self::Restore(args) => Box::pin(restore::run(args, agent)).await,
             Self::Adopt(args) => adopt::run(args, agent).await,

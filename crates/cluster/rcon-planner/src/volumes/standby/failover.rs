@@ -96,10 +96,8 @@ impl<'a> Standbys<'a> {
         if self.state.node(node).is_some_and(|node| is_outdated(self.state, node)) {
             return Err("its standby's node is not upgraded".to_owned());
         }
-        let point = self.recovery_point(record).filter(|point| !point.incomplete).ok_or("its standby has no complete snapshot")?;
-        if undoes_rollback(record, point) {
-            return Err("its standby has no snapshot from after the rollback".to_owned());
-        }
+        let point = self.recovery_point(record).filter(|point| !undoes_rollback(record, point));
+        point.filter(|point| !point.incomplete).ok_or("its standby has no complete snapshot")?;
         self.check_contents(record)?;
         self.check_destination(record, node)?;
         let left = self.claims_left_behind(record).into_iter().find(|claim| self.is_writer(record, claim));

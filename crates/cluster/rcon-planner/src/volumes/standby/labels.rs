@@ -101,7 +101,8 @@ pub(in crate::volumes) fn warnings(state: &State, before: Option<&v1::ServiceSpe
         format!("volume `{name}` keeps its {what} until `rconctl volume replicate --off {name}`")
     });
     let replicated = state.replications().filter(|record| record.wants_standby() && record.primary().is_some());
-    let lost: BTreeSet<&String> = replicated.flat_map(|record| &record.volumes).filter(|name| wanted.get(name.as_str()) == Some(&false)).collect();
+    let lost: BTreeSet<&String> =
+        replicated.flat_map(|record| &record.volumes).filter(|name| wanted.get(name.as_str()) == Some(&false)).collect();
     let lost = lost.into_iter().map(|name| format!("volume `{name}` loses its standby, as it has a size without `{STANDBY_LABEL}=1`"));
     kept.chain(lost).chain(alone).chain(blocked_services(state, spec)).collect()
 }

@@ -44,13 +44,12 @@ impl Standbys<'_> {
         let tasks = || users(self.state, record);
         let image = self.image(record.id, Some(node));
         let is_disposable = image.is_none_or(|image| image.live_volumes.is_empty());
+        let is_emptied = is_disposable && image.is_some_and(|image| image.term.is_some() && image.error.is_empty());
         match record.phase() {
             ReplicationPhase::Ended if is_disposable => ReplicaAction::Discard,
             ReplicationPhase::Ended | ReplicationPhase::InDoubt => ReplicaAction::Wait,
-            // Its snapshots go with its volumes. An image that cannot be read reports none.
-            _ if record.primary().is_none() && !record.wants_standby() && is_disposable && image.is_some_and(is_readable) => {
-                ReplicaAction::Discard
-            }
+            // Its snapshots go with its volumes.
+            _ if record.primary().is_none() && !record.wants_standby() && is_emptied => ReplicaAction::Discard,
             _ if record.primary().is_none() || self.state.is_replication_unconfirmed(record) => ReplicaAction::Wait,
             // A volume that has lost its files must not replace the standby's.
             _ if record.standby() == Some(node) && self.copies(record).iter().any(|copy| self.state.is_copy_missing(copy)) => {
@@ -94,9 +93,5 @@ impl Standbys<'_> {
 /// Whether a readable image has no snapshot, and its node has stopped receiving.
 fn stays_empty(image: &v1::ReplicaStatus) -> bool {
     let is_idle = (image.action() == ReplicaAction::Wait && image.done) || image.action() == ReplicaAction::Discard;
-    is_idle && is_readable(image) && image.newest.is_none()
-}
-
-const fn is_readable(image: &v1::ReplicaStatus) -> bool {
-    image.term.is_some() && image.error.is_empty()
+    is_idle && image.term.is_some() && image.newest.is_none() && image.error.is_empty()
 }

@@ -70,6 +70,7 @@ impl Standbys<'_> {
         let unknown = self.images(record.id).map(|(node, _)| node).filter(|node| record.nodes().all(|other| other != *node));
         known.former_ids.extend(unknown.map(rcon_proto::convert::id_bytes));
         let is_plain = |copy: &&v1::VolumeCopy| copy.used && !is_unavailable(self.state, copy);
+        let has_volumes = self.image(record.id, record.primary()).is_some_and(|image| !image.live_volumes.is_empty());
         let phase = match live[..] {
             // If it was sealed in this very step, only the recorded standby could have been promoted, and that has reported.
             [(node, image)] if (!image.sealed || image.is_sealed_in(record)) && record.primary() == Some(node) => {
@@ -85,9 +86,7 @@ impl Standbys<'_> {
             [] if term == record.term => match record.phase() {
                 ReplicationPhase::Promoting | ReplicationPhase::Converting => record.phase(),
                 // The primary had not begun the rollback, and nobody waits for it any more.
-                _ if record.rollback_to != 0 && self.image(record.id, record.primary()).is_some_and(|own| !own.live_volumes.is_empty()) => {
-                    ReplicationPhase::Active
-                }
+                _ if record.rollback_to != 0 && has_volumes => ReplicationPhase::Active,
                 // The volumes were converted back after the backup.
                 _ if self.is_ready(record.primary()) && self.copies(record).iter().all(is_plain) => return Some(store(detached(&known))),
                 _ => ReplicationPhase::Active,

@@ -7,29 +7,24 @@ use rcon_proto::v1::{self, ReplicationPhase};
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::{Standbys, Started, host, refusal, store};
-use crate::volumes::{Decision, commands::check_ready, mounts};
+use crate::volumes::{Decision, commands::check_ready};
 
 impl<'a> Standbys<'a> {
     /// The image that has a volume's snapshots, and its primary. `from` names the node if slots use several copies.
     ///
     /// # Errors
-    /// When no slot uses the volume, it has no size, or its node is down.
+    /// When no slot uses the volume, or it has no size.
     pub fn image_of(self, name: &str, from: &str) -> Result<(&'a v1::Replication, NodeId), Failure> {
         check_ready(self.state, name)?;
         let found = self.copy(name, from)?.node().and_then(|node| Some((self.state.replication_of(name, node)?, node)));
         let hint = "give it `x-rcon: {size: 20G}` in its Compose file, or its mount `volume-label=rcon.size=20G`, and deploy";
-        let (record, node) = found.ok_or_else(|| refusal(format!("volume `{name}` has no size, so it has no snapshots"), hint))?;
-        if self.lacks_copy(record) {
-            let message = format!("volume `{name}` is not available on node {}", host(self.state, record, Some(node)));
-            return Err(refusal(message, "bring it back; `rconctl status` shows what else can be done"));
-        }
-        Ok((record, node))
+        found.ok_or_else(|| refusal(format!("volume `{name}` has no size, so it has no snapshots"), hint))
     }
 
     /// Begins a rollback. `listed` is the primary's answer to a request for its snapshots.
     ///
     /// # Errors
-    /// When the snapshot is not one of all volumes of the image, or a container that would not be stopped uses one.
+    /// When the snapshot is not one of all volumes of the image, or a container that is no task uses one.
     pub fn roll_back(self, request: &v1::RollBackVolumeRequest, listed: &v1::DataOutcome) -> Result<Decision<Started>, Failure> {
         let (name, id) = (&request.volume, request.snapshot_id);
         let (record, node) = self.image_of(name, &request.from_node)?;
@@ -44,28 +39,23 @@ impl<'a> Standbys<'a> {
         if record.volumes.len() > 1 && !request.all {
             return Err(refusal(format!("the volumes {} roll back together", record.volumes.join(", ")), "add --all"));
         }
-        if let Some(user) = listed.standalone_users.first().cloned().or_else(|| self.global_user(record, node)) {
-            let message = format!("`{}` uses volume `{name}` on node {}", user.escape_debug(), host(self.state, record, Some(node)));
-            return Err(refusal(message, "stop it first: a rollback stops only the tasks of replicated services"));
+        if let Some(user) = listed.standalone_users.first() {
+            let message = format!("container `{}` uses the volume on node {}", user.escape_debug(), host(self.state, record, Some(node)));
+            return Err(refusal(message, "stop it first"));
         }
         let next = v1::Replication { term: self.next_term(record), rollback_to: id, ..self.enter(record, ReplicationPhase::RollingBack) };
         Ok(Decision { answer: Started { is_rollback: true, ..self.started(record, node) }, edit: store(next) })
     }
 
-    /// `None` once no standby has the files that a rollback has replaced. Otherwise whether it is worth waiting for that.
-    #[must_use]
-    pub fn is_sending_rollback(self, started: &Started) -> Option<bool> {
-        let record = self.state.replication(started.id).filter(|record| record.standby().is_some())?;
-        let point = self.recovery_point(record);
-        let is_sending = point.is_some() && self.down_node(record).is_none() && self.error(record).is_none();
-        point.is_none_or(|point| undoes_rollback(record, point)).then_some(is_sending)
-    }
-
-    /// A global service whose task mounts one of the volumes.
-    fn global_user(self, record: &v1::Replication, node: NodeId) -> Option<String> {
-        let mut tasks = self.state.tasks_of_node(node).map(|(_, task)| task).filter(|task| task.slot == 0 && task.is_active());
-        let task = tasks.find(|task| mounts::of_task(self.state, task).iter().any(|volume| record.volumes.contains(&volume.name)))?;
-        Some(self.state.template_of(task)?.service_name.clone())
+    /// Whether no standby has the files that a rollback has replaced.
+    ///
+    /// # Errors
+    /// When that is not worth waiting for.
+    pub fn has_sent_rollback(self, started: &Started) -> Result<bool, Failure> {
+        let Some(record) = self.state.replication(started.id).filter(|record| record.standby().is_some()) else { return Ok(true) };
+        let point = self.recovery_point(record).filter(|_| self.down_node(record).or_else(|| self.error(record)).is_none());
+        let lagging = || Failure::new(FailureKind::Unavailable, "the standby does not keep up");
+        point.map(|point| !undoes_rollback(record, point)).ok_or_else(lagging)
     }
 }
 
