@@ -20,7 +20,7 @@ fn a_standby_reaches_the_mounts_of_its_volume() {
         ("x-rcon: {standby: 1, size: 20G, interval: 90s}", Some(90_000)),
         ("external: true, x-rcon: {standby: 1, size: 20G, interval: 1.5s}", Some(1500)),
         ("labels: {rcon.standby: 1, rcon.standby.size: 20G}", Some(10_000)),
-        ("x-rcon: {standby: 0, size: 20G}", None),
+        ("labels: {rcon.standby: 0, rcon.standby.size: 20G}", None),
     ] {
         let expected = interval_ms.map(|interval_ms| v1::ReplicationSettings { size_bytes: 20 << 30, interval_ms, ..Default::default() });
         assert_eq!(settings(&volume(keys)), expected, "{keys}");
@@ -28,6 +28,42 @@ fn a_standby_reaches_the_mounts_of_its_volume() {
         assert_eq!(lines(&volume(keys).diagnostics().warnings), [""; 0]);
     }
     assert_eq!(volume("external: true, x-rcon: {standby: 1, size: 1G}").spec("web").required_volumes, ["data"]);
+}
+
+#[test]
+fn a_size_without_a_standby_asks_for_an_image_with_snapshots() {
+    for (keys, expected) in [
+        ("x-rcon: {size: 1G}", (true, 24)),
+        ("x-rcon: {size: 1G, standby: 0, snapshots: 0}", (true, 0)),
+        ("external: true, x-rcon: {size: 1G, standby: 1, snapshots: 48}", (false, 48)),
+    ] {
+        let found = settings(&volume(keys)).unwrap();
+        assert_eq!((found.without_standby, found.hourly_limit()), expected, "{keys}");
+        assert_eq!(settings(&compose(volume(keys).yaml())), Some(found), "`stack config` keeps the meaning of {keys}");
+    }
+}
+
+#[test]
+fn the_backup_of_a_volume_or_a_service_becomes_a_label() {
+    for (value, label, expected) in [
+        ("pause", "rcon.backup", "pause"),
+        ("off", "rcon.backup", "off"),
+        ("{command: 'pg_dumpall | gzip'}", "rcon.backup.command", "pg_dumpall | gzip"),
+        ("{command: [cat, 'a b']}", "rcon.backup.command", r#"["cat","a b"]"#),
+    ] {
+        let keys = format!("x-rcon: {{backup: {value}}}");
+        for files in [volume(&keys), compose(volume(&keys).yaml())] {
+            assert_eq!(files.spec("web").task.unwrap().named_volumes().next().unwrap().1.labels[label], expected);
+            assert_eq!(lines(&files.diagnostics().warnings), [""; 0]);
+        }
+        assert_eq!(web(&format!("deploy: {{{keys}}}")).spec("web").labels[label], expected);
+    }
+    let files =
+        web("deploy: {x-rcon: {backup: {command: [a]}}}").overridden("services: {web: {deploy: {x-rcon: {backup: {command: [b]}}}}}");
+    assert_eq!(files.spec("web").labels["rcon.backup.command"], r#"["b"]"#);
+    for (value, part) in [("always", "pause, off"), ("{}", "`command` is missing"), ("{command: [[a]]}", "a list of words")] {
+        assert_has(&volume(&format!("x-rcon: {{backup: {value}}}")).error(), &[part]);
+    }
 }
 
 #[test]
@@ -61,7 +97,11 @@ fn a_wrong_failover_is_an_error_at_its_key() {
 fn a_wrong_or_misplaced_standby_is_never_ignored_in_silence() {
     for (files, part) in [
         (volume("x-rcon: {standby: 1}"), "needs a size"),
-        (volume("x-rcon: {size: 1G}"), "standby: 1"),
+        (volume("x-rcon: {size: 1G, interval: 5s}"), "standby: 1"),
+        (volume("x-rcon: {snapshots: 3}"), "needs a size"),
+        (volume("x-rcon: {size: 1G, snapshots: 721}"), "0 to 720"),
+        (volume("x-rcon: {standby: 1, size: 1G}, labels: {rcon.standby.size: 2G}"), "remove one"),
+        (web("labels: {rcon.size: 1G}"), "top-level `volumes`"),
         (volume("x-rcon: {standby: 2, size: 1G}"), "0 or 1"),
         (volume("x-rcon: {standby: null}"), "missing"),
         (volume("x-rcon: {standby: 1, size: 20}"), "256M"),

@@ -2,7 +2,8 @@
 
 use rcon_planner::volumes::release_writers;
 use rcon_proto::{
-    replication::{INTERVAL_LABEL, SIZE_LABEL, STANDBY_LABEL},
+    replication::{INTERVAL_LABEL, SIZE_LABEL, SNAPSHOTS_LABEL, STANDBY_LABEL, STANDBY_SIZE_LABEL},
+    repository::BACKUP_LABEL,
     v1::{self, Availability, FailureAction, UpdateState, VolumeContent},
 };
 
@@ -133,10 +134,15 @@ fn only_the_settings_of_a_standby_may_differ_between_specifications_with_the_sam
         });
         spec.0
     };
-    let old = labelled(&[(STANDBY_LABEL, "1"), (SIZE_LABEL, "1G")]);
+    let plain = labelled(&[]);
+    for (label, expected) in [((BACKUP_LABEL, "pause"), true), ((SIZE_LABEL, "1G"), false)] {
+        assert_eq!(labelled(&[label]).has_same_work(plain.task.as_ref(), plain.endpoint.as_ref()), expected, "{label:?}");
+    }
+    let old = labelled(&[(STANDBY_LABEL, "1"), (STANDBY_SIZE_LABEL, "1G")]);
     for (new, expected) in [
         (labelled(&[(STANDBY_LABEL, "1"), (SIZE_LABEL, "2G"), (INTERVAL_LABEL, "5s")]), true),
-        (labelled(&[(STANDBY_LABEL, "0"), (SIZE_LABEL, "1G")]), false),
+        (labelled(&[(SIZE_LABEL, "1G"), (SNAPSHOTS_LABEL, "48"), (BACKUP_LABEL, "off")]), true),
+        (labelled(&[(STANDBY_LABEL, "0"), (STANDBY_SIZE_LABEL, "1G")]), false),
         (labelled(&[(STANDBY_LABEL, "1"), (SIZE_LABEL, "1G"), ("owner", "ops")]), false),
         (Spec(old.clone()).image("v2").0, false),
     ] {

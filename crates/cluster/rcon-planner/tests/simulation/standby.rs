@@ -4,6 +4,7 @@
 
 mod cases;
 mod failover_cases;
+mod history_cases;
 mod images;
 mod leases;
 mod world;

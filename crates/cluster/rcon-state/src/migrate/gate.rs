@@ -91,7 +91,7 @@ fn keeps_running(state: &State, op: &Op, has_certificate: bool) -> bool {
         | Op::PutCertificate(_)
         | Op::RemoveCertificate(_)
         | Op::PutAcmeAccount(_) => true,
-        Op::EditVolumes(edit) => edit.replications.iter().all(|record| lacks_failover(record) && lacks_history(record)),
+        Op::EditVolumes(edit) => edit.replications.iter().all(lacks_new_fields),
         Op::AssignTask(assign) => {
             let mut volumes = assign.volumes.iter().flat_map(|planned| &planned.volumes);
             assign.primary_task_ids.is_empty() && volumes.all(|volume| volume.target.is_empty() && !is_path(&volume.name))
@@ -119,13 +119,10 @@ fn keeps_running(state: &State, op: &Op, has_certificate: bool) -> bool {
     }
 }
 
-fn lacks_failover(record: &v1::Replication) -> bool {
-    let v1::ReplicationSettings { failover, failover_after_ms, max_loss_ms, .. } = record.settings.unwrap_or_default();
+fn lacks_new_fields(record: &v1::Replication) -> bool {
+    let v1::ReplicationSettings { failover, failover_after_ms, max_loss_ms, hourly_snapshots, .. } = record.settings.unwrap_or_default();
     (failover, failover_after_ms, max_loss_ms, record.arming, record.awaits_lease, record.awaits_scrub) == (0, 0, 0, 0, false, false)
-}
-
-fn lacks_history(record: &v1::Replication) -> bool {
-    record.wants_standby() && record.settings.unwrap_or_default().hourly_snapshots.is_none() && record.rollback_to == 0
+        && (record.wants_standby(), hourly_snapshots, record.rollback_to) == (true, None, 0)
 }
 
 fn leads_to_migration(state: &State, op: &Op) -> bool {

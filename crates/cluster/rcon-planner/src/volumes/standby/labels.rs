@@ -96,10 +96,8 @@ pub(in crate::volumes) fn warnings(state: &State, before: Option<&v1::ServiceSpe
             "volume `{name}` has no standby until two nodes support btrfs, and satisfy the constraints and platforms of service `{service}`"
         )
     });
-    let kept = earlier.iter().filter(|(name, _)| !wanted.contains_key(**name)).map(|(name, has_standby)| {
-        let (name, what) = (name.escape_debug(), if *has_standby { "standby" } else { "size and its snapshots" });
-        format!("volume `{name}` keeps its {what} until `rconctl volume replicate --off {name}`")
-    });
+    let kept = earlier.keys().filter(|name| !wanted.contains_key(**name)).map(|name| name.escape_debug());
+    let kept = kept.map(|name| format!("volume `{name}` keeps its standby or its size until `rconctl volume replicate --off {name}`"));
     let replicated = state.replications().filter(|record| record.wants_standby() && record.primary().is_some());
     let lost: BTreeSet<&String> =
         replicated.flat_map(|record| &record.volumes).filter(|name| wanted.get(name.as_str()) == Some(&false)).collect();

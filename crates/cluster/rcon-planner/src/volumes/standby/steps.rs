@@ -48,7 +48,11 @@ impl Standbys<'_> {
                 image => (!image.error.is_empty() && !image.live_volumes.is_empty()).then(|| store(self.abandon(record, &image.error))),
             },
             ReplicationPhase::RollingBack => match self.answer(record, ReplicaAction::RollBack)? {
-                image if image.done => Some(store(self.enter(record, ReplicationPhase::Active))),
+                image if image.done => {
+                    // The snapshot may be older than a volume's first files.
+                    let copies = self.copies(record).into_iter().map(|copy| v1::VolumeCopy { had_files: false, ..copy.clone() }).collect();
+                    Some(v1::EditVolumes { copies, ..store(self.enter(record, ReplicationPhase::Active)) })
+                }
                 image => (!image.error.is_empty()).then(|| store(self.abandon(record, &image.error))),
             },
             ReplicationPhase::Ended => None,

@@ -9,7 +9,7 @@ use crate::{harness::log::node_id, simulation::host::Volume};
 
 impl World {
     /// The database runs on h1, and with labels has its standby on h2.
-    fn running(has_labels: bool) -> Self {
+    pub(super) fn running(has_labels: bool) -> Self {
         let mut world = Self::new(0, database(has_labels));
         world.expect(&[1], if has_labels { (1, 2) } else { (0, 0) });
         world
@@ -43,7 +43,7 @@ impl World {
         self.expect(&[2], (2, 3));
     }
 
-    fn restore(&mut self, backup: &State) {
+    pub(super) fn restore(&mut self, backup: &State) {
         self.log.restore(backup);
         self.change_leader();
     }

@@ -162,7 +162,7 @@ impl Node {
         (status.term, status.settings) = (record.term, record.settings);
         match order.action() {
             action if self.failing.contains(&action) => return Err("no space left on device"),
-            ReplicaAction::Convert | ReplicaAction::HandOver | ReplicaAction::Revert
+            ReplicaAction::Convert | ReplicaAction::HandOver | ReplicaAction::Revert | ReplicaAction::RollBack
                 if !status.done && (host.has_writer(VOLUME) || self.has_standalone_user) =>
             {
                 return Err("a container uses the volume");
@@ -173,6 +173,11 @@ impl Node {
             ReplicaAction::Convert => {
                 host.volumes.entry(VOLUME.to_owned()).or_insert_with(|| Volume::new(now_ms));
                 status.live_volumes.clone_from(&record.volumes);
+            }
+            // The id of a snapshot is the version of its files.
+            ReplicaAction::RollBack => {
+                host.volumes.get_mut(VOLUME).unwrap().files = Some(Files { id: record.rollback_to.into(), writes: 0 });
+                status.sealed = false;
             }
             ReplicaAction::Promote if !is_live && host.volumes.contains_key(VOLUME) => return Err("another volume has that name"),
             ReplicaAction::Promote if !is_live => {

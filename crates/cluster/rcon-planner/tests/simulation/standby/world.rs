@@ -8,7 +8,7 @@ use rcon_planner::volumes::{
 };
 use rcon_proto::{
     replication::{FAILOVER_AFTER_LABEL, FAILOVER_LABEL, INTERVAL_LABEL, MAX_LOSS_LABEL, SIZE_LABEL, STANDBY_LABEL},
-    v1::{self, Failover, NodeState, op::Op},
+    v1::{self, Failover, NodeState, ReplicationPhase, op::Op},
 };
 use rcon_types::{Failure, NodeId};
 
@@ -274,7 +274,21 @@ impl World {
         Ok(self.carry_out(decision))
     }
 
+    /// Back to the first write.
+    pub fn roll_back(&mut self) -> Result<Started, Failure> {
+        let request = v1::RollBackVolumeRequest { volume: VOLUME.into(), snapshot_id: 1, ..Default::default() };
+        let snapshots = vec![v1::VolumeSnapshot { id: 1, volumes: vec![VOLUME.into()], ..Default::default() }];
+        let decision = self.standbys().roll_back(&request, &v1::DataOutcome { snapshots, ..Default::default() })?;
+        Ok(self.carry_out(decision))
+    }
+
     pub fn carry_out<A>(&mut self, decision: Decision<A>) -> A {
+        for new in decision.edit.replications.iter().filter(|new| new.phase() == ReplicationPhase::Active && new.failure.is_empty()) {
+            let old = self.log.state.replication(new.id).filter(|old| old.phase() == ReplicationPhase::RollingBack);
+            if old.is_some_and(|old| old.step.unwrap().epoch == self.log.state.epoch()) {
+                self.head = new.rollback_to.into();
+            }
+        }
         let failed_over = |new: &v1::Replication| {
             self.log.state.replication(new.id).filter(|old| old.term != new.term && old.last_failover != new.last_failover)
         };
