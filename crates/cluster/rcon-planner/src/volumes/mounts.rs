@@ -28,7 +28,7 @@ pub(super) struct SlotVolume {
     pub is_bind: bool,
     /// The mount says that the volume is not missing when its files are gone.
     pub may_be_empty: bool,
-    /// The image that the mount asks for, with or without a standby.
+    /// The standby that the mount asks for.
     pub standby: Option<v1::ReplicationSettings>,
     /// As the mount names it.
     pub source: String,
