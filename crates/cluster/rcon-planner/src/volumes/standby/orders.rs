@@ -44,9 +44,12 @@ impl Standbys<'_> {
         let tasks = || users(self.state, record);
         let image = self.image(record.id, Some(node));
         let is_disposable = image.is_none_or(|image| image.live_volumes.is_empty());
+        let is_emptied = is_disposable && image.is_some_and(|image| image.term.is_some() && image.error.is_empty());
         match record.phase() {
             ReplicationPhase::Ended if is_disposable => ReplicaAction::Discard,
             ReplicationPhase::Ended | ReplicationPhase::InDoubt => ReplicaAction::Wait,
+            // Its snapshots go with its volumes.
+            _ if record.primary().is_none() && !record.wants_standby() && is_emptied => ReplicaAction::Discard,
             _ if record.primary().is_none() || self.state.is_replication_unconfirmed(record) => ReplicaAction::Wait,
             // A volume that has lost its files must not replace the standby's.
             _ if record.standby() == Some(node) && self.copies(record).iter().any(|copy| self.state.is_copy_missing(copy)) => {
@@ -60,7 +63,9 @@ impl Standbys<'_> {
             _ if record.primary() != Some(node) => ReplicaAction::Wait,
             ReplicationPhase::Promoting => ReplicaAction::Promote,
             ReplicationPhase::Converting if tasks().all(|task| awaits_image(task, record)) => ReplicaAction::Convert,
-            ReplicationPhase::Converting => ReplicaAction::Wait,
+            ReplicationPhase::RollingBack if tasks().next().is_none() => ReplicaAction::RollBack,
+            // No snapshot of a rollback's term may have the files that it replaces.
+            ReplicationPhase::Converting | ReplicationPhase::RollingBack => ReplicaAction::Wait,
             ReplicationPhase::HandingOver if tasks().next().is_none() => ReplicaAction::HandOver,
             ReplicationPhase::Reverting if tasks().next().is_none() => ReplicaAction::Revert,
             ReplicationPhase::Active | ReplicationPhase::HandingOver | ReplicationPhase::Reverting => ReplicaAction::Serve,
@@ -72,7 +77,7 @@ impl Standbys<'_> {
         record.phase() == ReplicationPhase::Active
             && self.is_ready(record.primary())
             && !self.lacks_copy(record)
-            && self.is_caught_up(record)
+            && (self.is_caught_up(record) || !record.wants_standby())
     }
 
     /// Whether the standby is up, and has a snapshot from about the time of the current step or later.
