@@ -9,6 +9,7 @@ pub mod filters;
 pub mod labels;
 pub mod log_driver;
 pub mod node;
+pub mod restic_env;
 pub mod schema;
 pub mod secret;
 pub mod service;

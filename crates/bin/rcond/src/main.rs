@@ -9,6 +9,7 @@
 //! - `rcond peer-relay …` forwards encrypted packets between nodes that have no direct path;
 //! - `rcond ingress …` is the HTTP and HTTPS proxy for routes;
 //! - `rcond unpack …` writes an image's layer to disk in a sandbox;
+//! - `rcond repository` runs one operation on a backup repository;
 //! - `rcond clear …` takes an agent's networks out of the kernel, for packages that are removed;
 //! - `rcond doctor …` looks whether the host is fit for an agent;
 //! - `rcond manual` prints the agent's manual page, for packages; `rcond manual settings` and `metrics` print pages of the manual.
@@ -57,6 +58,7 @@ fn main() -> ExitCode {
         Some("peer-relay") => roles::peer_relay(arguments.collect()),
         Some("ingress") => roles::ingress(arguments.collect()),
         Some("unpack") => roles::unpack(arguments.collect()),
+        Some("repository") => rcon_repository::main(),
         Some("clear") => roles::clear(arguments.collect()),
         Some("doctor") => roles::doctor(arguments.collect()),
         Some("manual") => roles::manual(arguments.collect()),

@@ -59,7 +59,7 @@ pub use store::{
 pub use transfer::fuzzing;
 pub use transfer::{
     BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, Reach,
-    RegistryError, RegistrySettings, RemoteManifest, Resolved, Search, TlsFiles, Transfers, Update,
+    RegistryError, RegistrySettings, RemoteManifest, Resolved, Search, TlsFiles, Transfers, Update, WebServer,
 };
 pub use unpack::{Purpose, UnpackReport, Unpacker, unpack_main};
-pub use xattrs::copy_special_attributes;
+pub use xattrs::{copy_special_attributes, of_name as read_attributes};

@@ -18,7 +18,7 @@ pub(crate) fn of_file(file: BorrowedFd<'_>) -> Result<Attributes, Errno> {
 }
 
 /// The attributes of a name in a directory. A link is not followed.
-pub(crate) fn of_name(directory: BorrowedFd<'_>, name: &[u8]) -> Result<Attributes, Errno> {
+pub fn of_name(directory: BorrowedFd<'_>, name: &[u8]) -> Result<Attributes, Errno> {
     let path = path_at(directory, name);
     read(|names| llistxattr(&path[..], names), |name, value| lgetxattr(&path[..], name, value))
 }

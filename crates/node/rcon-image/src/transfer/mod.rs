@@ -36,9 +36,9 @@ pub use peers::{Duties, Duty, Offer, PeerImage, Peers, Reach};
 pub use progress::{Part, PartStep, Progress, Update};
 pub use pull::{PullRequest, Pulled};
 pub use push::Pushed;
-pub use registry::BlobStream;
 #[cfg(fuzzing)]
 pub use registry::fuzzing;
+pub use registry::{BlobStream, WebServer};
 pub use registry_error::RegistryError;
 pub use resolve::{Resolved, Search};
 pub use tls_files::TlsFiles;

@@ -30,7 +30,7 @@ use serde::Deserialize;
 
 pub(crate) use retry::backoff;
 pub(crate) use tls::tls_config;
-pub(crate) use web::WebServer;
+pub use web::WebServer;
 
 use crate::{
     digest::Digest,

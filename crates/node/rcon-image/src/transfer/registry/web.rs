@@ -1,10 +1,10 @@
-//! Requests outside the distribution specification: searches, and downloads of archives.
+//! Requests outside the distribution specification: searches, downloads of archives, and those of backups.
 
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use reqwest::{
-    Method, Url,
+    Method, RequestBuilder, StatusCode, Url,
     header::{HeaderValue, LAST_MODIFIED},
 };
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
@@ -12,14 +12,15 @@ use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 use super::{
     BlobStream,
     http::{Http, body_stream, header, read_body},
+    retry::{Failed, Retries},
 };
 use crate::{
-    limits::DOCUMENT_BYTES,
-    transfer::{Credentials, RegistryError, TOKEN_USER, endpoint::Endpoint},
+    limits::{DOCUMENT_BYTES, QUICK_ANSWER, REGISTRY_ATTEMPTS, REGISTRY_SILENCE},
+    transfer::{Credentials, RegistryError, TOKEN_USER, certificates::Certificates, certificates::parse_certificates, endpoint::Endpoint},
 };
 
 /// A web server at one address, reached with the TLS and proxy settings of a registry there.
-pub(crate) struct WebServer {
+pub struct WebServer {
     endpoint: Endpoint,
     http: Http,
 }
@@ -28,6 +29,36 @@ impl WebServer {
     /// Prepares a client. Blocks: it reads the system's root certificates.
     pub(crate) fn new(endpoint: Endpoint) -> Result<Self, RegistryError> {
         Ok(Self { http: Http::new(&endpoint)?, endpoint })
+    }
+
+    /// A client for [`WebServer::exchange`] that trusts these roots besides the system's. Blocks.
+    pub fn trusting(ca_pem: &[u8]) -> Result<Self, RegistryError> {
+        let certificates = Certificates { authorities: parse_certificates(ca_pem), ..Certificates::default() };
+        Self::new(Endpoint { host: String::new(), prefix: String::new(), plain: false, verify: true, mirror: false, certificates })
+    }
+
+    /// The status and body of the answer, with retries for a minute and without redirects. `prepare` adds the headers and a body of
+    /// `bytes`, for which the request has a further second per 32 KiB. Errors do not contain the URL.
+    pub async fn exchange(
+        &self,
+        method: &Method,
+        url: &str,
+        bytes: usize,
+        prepare: &dyn Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Result<(StatusCode, Bytes), RegistryError> {
+        let url = Url::parse(url).map_err(|error| RegistryError::Other(error.to_string()))?;
+        let attempt = async || {
+            let request = prepare(self.http.request(method.clone(), url.clone(), None));
+            let response = self.http.send(request, REGISTRY_SILENCE + Duration::from_secs(bytes as u64 >> 15)).await?;
+            Ok::<_, Failed>((response.status(), read_body(response, u32::MAX.into()).await?))
+        };
+        let (started, mut retries) = (Instant::now(), Retries::new(REGISTRY_ATTEMPTS));
+        loop {
+            match attempt().await {
+                Err(failed) if started.elapsed() < QUICK_ANSWER => retries.wait(failed).await?,
+                outcome => return outcome.map_err(|failed| failed.error),
+            }
+        }
     }
 
     /// Whether any HTTP response has come. If so, the same host is not tried without TLS.
