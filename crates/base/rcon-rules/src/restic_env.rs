@@ -8,7 +8,7 @@ use rcon_types::Failure;
 
 use crate::invalid;
 
-const ASSIGNMENT: &str = r#"^\s*(?:export\s+)?(\w+=(?:'[^']*'|"(?:[^"\\$`]|\\.)*"|\\.|[^\s'"\\$`;&|<>()~])*)(?:\s+#.*|\s*)$"#;
+const ASSIGNMENT: &str = r#"^\s*(?:export\s+)?(\w+=(?:'[^']*'|"(?:[^"\\$`]|\\.)*"|\\.|[^\s'"\\$`;&|<>(){~])*)(?:\s+#.*|\s*)$"#;
 
 const NAMES: &str = "RESTIC_REPOSITORY RESTIC_PASSWORD RESTIC_PASSWORD_FILE RESTIC_CACERT RESTIC_REST_USERNAME RESTIC_REST_PASSWORD \
     AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_DEFAULT_REGION";
@@ -18,7 +18,7 @@ pub fn parse(text: &str, read: &dyn Fn(&str, &str) -> Result<String, Failure>) -
     let (assignment, mut variables) = (regex_lite::Regex::new(ASSIGNMENT).expect("it is valid"), BTreeMap::new());
     for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty() && !line.trim().starts_with('#')) {
         let word = assignment.captures(line).and_then(|found| shlex::split(&found[1])?.pop()).unwrap_or_default();
-        let hint = "write NAME='VALUE'; only single quotes keep a shell from interpreting spaces and $ ` ~ ; & | < > ( )";
+        let hint = "write NAME='VALUE'; only single quotes keep a shell from interpreting spaces and $ ` ~ ; & | < > ( ) {";
         let (name, value) = word.split_once('=').ok_or_else(|| invalid(format!("line {number} is no plain assignment")).hint(hint))?;
         if !NAMES.split(' ').any(|known| known == name) {
             return Err(invalid(format!("line {number}: {name} is not supported")).hint(format!("the file may set {NAMES}")));

@@ -69,8 +69,8 @@ impl Server {
     fn file(&self, method: Method, (kind, id): (FileType, &Id), body: Bytes, range: Option<&str>) -> RusticResult<Bytes> {
         let name = match (kind, id.to_hex(), &self.protocol) {
             (FileType::Config, ..) => "config".to_owned(),
-            (FileType::Pack, id, Protocol::S3 { .. }) => format!("data/{}/{}", &id[..2], &*id),
-            (_, id, _) => format!("{}/{}", kind.dirname(), &*id),
+            (FileType::Pack, id, Protocol::S3 { .. }) => format!("data/{}/{}", &id[..2], id.as_str()),
+            (_, id, _) => format!("{}/{}", kind.dirname(), id.as_str()),
         };
         let (method, url) = match &self.protocol {
             Protocol::Rest { base } => (if method == Method::PUT { Method::POST } else { method }, format!("{base}/{name}")),
