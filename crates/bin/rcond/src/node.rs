@@ -194,6 +194,11 @@ impl Node {
         manager.observe(self.cluster_events.clone());
         let nodes = self.for_members.containers.clone();
         manager.back_up_to(Box::new(move |node, name, file| nodes.clone().store_backup(node, name, file)));
+        let nodes = self.for_members.containers.clone();
+        manager.run_data_tasks_with(Box::new(move |node, task| {
+            let nodes = nodes.clone();
+            Box::pin(async move { nodes.data_tasks()?.run_on(Some(node), task).await })
+        }));
         let reachable = running.stop.child_token();
         let (channel, server) =
             rcon_rpc::in_process(running.identity.clone(), running.gates.routes(&self.for_members), reachable.clone().cancelled_owned());

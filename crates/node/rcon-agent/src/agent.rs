@@ -81,6 +81,7 @@ use tracing::{error, warn};
 
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
+    data::DataTasks,
     limits::{SHUTDOWN_ANNOUNCEMENT, SHUTDOWN_REPORTS},
     standby,
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
@@ -213,7 +214,7 @@ impl Agent {
             let stop = CancellationToken::new();
             let mut tasks = wiring.spawn_loops(reconciler, &stop);
             let operations = wiring.operations();
-            wiring.serve_peers(&operations);
+            wiring.serve_peers(&operations, &stop);
             tasks.extend(wiring.serve_metrics(&stop).await);
             wiring.membership.resume().await;
             // Not earlier: what it starts may be on networks of the cluster.
@@ -437,7 +438,7 @@ impl Wiring {
     }
 
     /// Activates the services on the control port, and lets pulls use the other nodes.
-    fn serve_peers(&self, operations: &Operations) {
+    fn serve_peers(&self, operations: &Operations, stop: &CancellationToken) {
         let (options, members) = (&self.options, self.peers.members());
         options.recall.fill(self.membership.clone());
         options.blobs.admit_members(members.clone());
@@ -452,7 +453,15 @@ impl Wiring {
         };
         options.diagnosis.fill_with_policy(diagnosis, self.denials.clone());
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
-        options.containers.fill(operations, self.sampler(operations), self.peers.clone(), self.ledger.clone());
+        let data = DataTasks {
+            engine: options.engine.clone(),
+            launcher: rcon_repository::Launcher { program: "/proc/self/exe".into(), data_dir: options.data_dir.clone() },
+            peers: self.peers.clone(),
+            ledger: self.ledger.clone(),
+            inventory: self.inventory.clone(),
+            stop: stop.clone(),
+        };
+        options.containers.fill(operations, self.sampler(operations), data);
         let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());
         options.transfers.ask_peers(Arc::new(images.with_managers(self.ledger.clone())));
     }

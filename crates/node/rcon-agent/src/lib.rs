@@ -6,6 +6,7 @@
 
 mod agent;
 mod api;
+pub mod data;
 mod limits;
 mod standby;
 pub mod tasks;

@@ -11,7 +11,7 @@ use rcon_backup::BackupName;
 use rcon_diagnostics::{doctor::ThroughputService, sample::Sampler};
 use rcon_operations::{Operations, Origin};
 use rcon_peers::{client::Peers, proxy::Proxy, reverse::Offers};
-use rcon_proto::v1::{ConnectionData, OfferRequest, WatchOfferRequests};
+use rcon_proto::v1::{ConnectionData, DataOutcome, DataTask, OfferRequest, WatchOfferRequests};
 use rcon_rpc::{
     Caller, Named, Routes,
     channel::NODE_HEADER,
@@ -34,6 +34,7 @@ use rcon_rpc::{
         files_server::FilesServer,
         images_server::ImagesServer,
         monitoring_server::MonitoringServer,
+        node_data_server::{NodeDataHandler, NodeDataServer},
         node_proxy_server::{NodeProxyHandler, NodeProxyServer},
         node_prune_server::NodePruneServer,
         port_forward_server::PortForwardServer,
@@ -49,6 +50,7 @@ use super::{
     backups::BackupsService, builds::BuildsService, containers::ContainersService, files::FilesService, images::ImagesService,
     monitoring::MonitoringService, node_prune::NodePruneService, port_forward::PortForwardService, system::SystemService,
 };
+use crate::data::DataTasks;
 
 /// What only managers may do, for error messages.
 pub const PRIVILEGE: &str = "access the containers";
@@ -71,6 +73,7 @@ const FOR_MANAGERS: &[&str] = &[
     "/rcon.v1.Images/Pull",
     "/rcon.v1.Images/StreamList",
     "/rcon.v1.Images/StreamPrune",
+    "/rcon.v1.NodeData/",
     "/rcon.v1.NodePrune/",
 ];
 
@@ -83,6 +86,7 @@ pub struct NodeContainersService(Arc<OnceLock<Parts>>);
 struct Parts {
     local: Routes,
     backups: BackupsService,
+    data: DataTasks,
     peers: Peers,
     proxy: Proxy,
     ledger: Arc<Ledger>,
@@ -102,12 +106,14 @@ impl NodeContainersService {
             .add_service(Named::<MonitoringServer<()>, _>::new(self.clone()))
             .add_service(Named::<PortForwardServer<()>, _>::new(self.clone()))
             .add_service(Named::<NodePruneServer<()>, _>::new(self.clone()))
+            .add_service(Named::<NodeDataServer<()>, _>::new(self.clone()))
             .add_service(NodeProxyServer::new(self.clone()))
             .add_service(ReverseDialServer::new(self.clone()))
             .add_service(self)
     }
 
-    pub(crate) fn fill(&self, operations: &Operations, sampler: Sampler, peers: Peers, ledger: Arc<Ledger>) {
+    pub(crate) fn fill(&self, operations: &Operations, sampler: Sampler, data: DataTasks) {
+        let (peers, ledger) = (data.peers.clone(), data.ledger.clone());
         let backups = || BackupsService(operations.system.backups.clone());
         let local = Routes::new(ContainersServer::new(ContainersService(operations.containers.clone())))
             .add_service(FilesServer::new(FilesService(operations.containers.clone())))
@@ -115,12 +121,13 @@ impl NodeContainersService {
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
             .add_service(NodePruneServer::new(NodePruneService(operations.clone())))
             .add_service(BackupsServer::new(backups()))
+            .add_service(NodeDataServer::new(data.clone()))
             .add_service(BuildsServer::new(BuildsService(operations.builds.clone())))
             .add_service(ThroughputServer::new(ThroughputService(sampler.figures.clone())))
             .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.
-        let _ = self.0.set(Parts { local: local.prepare(), backups: backups(), proxy: Proxy::new(peers.clone()), peers, ledger });
+        let _ = self.0.set(Parts { local: local.prepare(), backups: backups(), data, proxy: Proxy::new(peers.clone()), peers, ledger });
     }
 
     /// Stores an automatic backup on a node, for the manager in this process.
@@ -129,6 +136,11 @@ impl NodeContainersService {
             let Parts { backups, peers, .. } = self.parts().map_err(rcon_rpc::status_to_failure)?;
             backups.store_on(peers, node, name, file).await
         })
+    }
+
+    /// What runs the data tasks of the manager in this process. Fails until the agent has started.
+    pub fn data_tasks(&self) -> Result<&DataTasks, Failure> {
+        self.parts().map(|parts| &parts.data).map_err(rcon_rpc::status_to_failure)
     }
 
     fn parts(&self) -> Result<&Parts, Status> {
@@ -158,6 +170,12 @@ impl NodeContainersService {
         request.extensions_mut().insert(Origin { node: manager, hostname: hostname.unwrap_or_default() });
         let Ok(response) = local.clone().call(request).await;
         Ok(response)
+    }
+}
+
+impl NodeDataHandler for DataTasks {
+    async fn run(&self, request: tonic::Request<DataTask>) -> Result<tonic::Response<DataOutcome>, Status> {
+        super::wire::reply(self.run_on(None, request.into_inner()).await)
     }
 }
 

@@ -131,7 +131,7 @@ impl Engine {
 
 impl Inner {
     /// Makes a volume, or takes one that is empty, and fills it; says its name.
-    async fn fill_from<T: Send + 'static>(
+    pub(super) async fn fill_from<T: Send + 'static>(
         &self,
         request: VolumeRequest,
         fill: impl FnOnce(&Path) -> Result<T, EngineError> + Send + 'static,
@@ -281,9 +281,7 @@ fn fill_directory<T>(
     fill: impl FnOnce(&Path) -> Result<T, EngineError>,
 ) -> Result<T, EngineError> {
     let data = paths.data(name);
-    let device = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.dev()).ok();
-    let is_elsewhere = || data.is_symlink() || device(&data) != device(&paths.dir(name)) || is_mount_point(&data);
-    if data.exists() && (is_mounted || is_elsewhere() || !is_empty(&data)?) {
+    if data.exists() && (is_mounted || is_elsewhere(paths, name) || !is_empty(&data)?) {
         return staging::fill_in_place(&data, |staged| fill(staged).and_then(|value| paths.marks(name).set_publishing().map(|()| value)));
     }
     let staged = paths.begin_filling(name)?;
@@ -297,11 +295,17 @@ fn fill_directory<T>(
     filled.inspect_err(|_| drop(remove_files(&staged)))
 }
 
+/// Whether a volume's `_data` is a link or a mount point, which a rename cannot replace.
+pub(super) fn is_elsewhere(paths: &VolumePaths, name: &VolumeName) -> bool {
+    let (data, device) = (paths.data(name), |path: &Path| std::fs::metadata(path).map(|metadata| metadata.dev()).ok());
+    data.is_symlink() || device(&data) != device(&paths.dir(name)) || is_mount_point(&data)
+}
+
 /// A volume that is being read by nobody's container.
 pub(super) struct Held {
     volumes: Arc<Volumes>,
-    volume: Arc<Volume>,
-    holder: ContainerId,
+    pub(super) volume: Arc<Volume>,
+    pub(super) holder: ContainerId,
 }
 
 impl Held {
