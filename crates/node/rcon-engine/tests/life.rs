@@ -287,3 +287,31 @@ async fn an_inspection_can_wait_for_a_start_that_is_under_way() {
     within(engine.remove(id, true, true)).await.unwrap();
     engine.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_health_check_that_a_pause_has_frozen_does_not_fail() {
+    let Some(host) = Host::new() else { return };
+    let engine = host.engine().await;
+    let probe = ["sh", "-c", "touch /probing; until [ -e /ready ]; do sleep 0.1; done"].map(String::from).to_vec();
+    let health = rcon_engine::HealthRequest {
+        command: probe,
+        interval_ms: Some(10),
+        timeout_ms: Some(2000),
+        retries: Some(1),
+        ..Default::default()
+    };
+    let id = engine.create(CreateRequest { health, ..request("frozen", "exec sleep 1000") }).await.unwrap().id;
+    let (upper, mut events) = (host.data_dir().join(format!("containers/{id}/upper")), engine.events());
+    host.start(&engine, id).await;
+    until("a probe", || upper.join("probing").exists()).await;
+    within(engine.pause(id)).await.unwrap();
+    let verdict = async { while !matches!(events.recv().await.unwrap().kind, EventKind::Health(_)) {} };
+    assert!(tokio::time::timeout(std::time::Duration::from_secs(3), verdict).await.is_err(), "the frozen probe was judged");
+    within(engine.unpause(id)).await.unwrap();
+    let ready = ExecRequest { command: vec!["touch".into(), "/ready".into()], ..ExecRequest::default() };
+    assert_eq!(output(&mut engine.exec(id, ready).await.unwrap()).await.1, Some(0));
+    until("a verdict", || !engine.inspect(id).unwrap().health.probes.is_empty()).await;
+    assert_eq!(engine.inspect(id).unwrap().health.probes[0].exit_code, 0);
+    within(engine.remove(id, true, true)).await.unwrap();
+    engine.close().await;
+}

@@ -133,6 +133,10 @@ impl Container {
         }
     }
 
+    pub(super) async fn paused(&self) {
+        let _ = self.life.subscribe().wait_for(|life| life.record.paused).await;
+    }
+
     /// Waits until a start that is under way has succeeded or failed.
     pub(super) async fn not_starting(&self) {
         let mut life = self.life.subscribe();

@@ -45,7 +45,12 @@ impl Inner {
             if record.paused || record.state != ContainerState::Running || record.run != run {
                 continue;
             }
-            let probe = self.probe(container, check).await;
+            let probe = tokio::select! {
+                biased;
+                // The pause freezes the probe too, which says nothing of the container's health.
+                () = container.paused() => continue,
+                probe = self.probe(container, check) => probe,
+            };
             self.judge(container, check, run, probe).await;
         }
     }
