@@ -427,6 +427,10 @@ fn an_archive_has_the_latest_index_of_a_build_also_if_that_lists_an_alias() {
     edited.append_dir_all(".", layout).unwrap();
     source.load(&mut &edited.into_inner().unwrap()[..], &web.platform).unwrap();
     assert_eq!(source.resolve("web").unwrap().aliases, [web.manifest]);
+    let (pinned, restored) = (format!("web@{}", web.manifest), tempfile::tempdir().unwrap());
+    let store = open(restored.path());
+    store.load(&mut &saved(&source, &pinned)[..], &web.platform).unwrap();
+    assert_eq!(store.resolve(&pinned).unwrap().pinned_manifest(), web.manifest);
 
     let [_, latest] = ["2", "3"].map(|content| index_with_foreign(&source, content));
     target.load(&mut &saved(&source, "web")[..], &web.platform).unwrap();

@@ -206,8 +206,9 @@ impl Loading<'_> {
         for digest in limited(&digests)? {
             self.built_indexes.extend(self.archive.document(&blob_path(digest))?.filter(|document| document.len() <= BUILT_INDEX_BYTES));
         }
-        let manifests: Vec<Digest> =
-            self.built_indexes.iter().flat_map(|document| built_images(document)).map(|(manifest, _)| manifest).collect();
+        let listed = self.built_indexes.iter().flat_map(|document| built_images(document)).map(|(manifest, _)| manifest);
+        let aliases = self.built_indexes.iter().filter(|document| !is_index(document)).map(|document| Digest::of(document));
+        let manifests: Vec<Digest> = listed.chain(aliases).collect();
         for listed in &manifests {
             let Some(document) = self.archive.document(&blob_path(listed))? else { continue };
             let manifest = self.store.put(&self.pins, &document)?;

@@ -21,7 +21,8 @@ use crate::{
 pub(super) const NAME: &str = "io.containerd.image.name";
 /// Image specification, annotations.md.
 pub(super) const REF_NAME: &str = "org.opencontainers.image.ref.name";
-/// In `index.json`: the digests of the indexes of [`ImageStore::create_index`] that are among the blobs. Other tools ignore them.
+/// In `index.json`: the digests of the indexes of [`ImageStore::create_index`] that are among the blobs, and of the aliases by
+/// which images were named. Other tools ignore them.
 pub(super) const BUILT_INDEXES: &str = "rcon.build.indexes";
 /// The media type of a manifest that does not say its own.
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -105,7 +106,8 @@ impl ImageStore {
             }
         }
         let named = texts.iter().filter_map(|text| text.parse::<ImageName>().ok()?.digest);
-        let indexes: BTreeSet<Digest> = chosen.values().filter_map(|(image, _)| image.indexes.last().copied()).chain(named).collect();
+        let indexes: BTreeSet<Digest> =
+            chosen.values().filter_map(|(image, _)| image.indexes.last().copied()).chain(named.clone()).collect();
         let successors =
             |index: &Digest| chosen.values().filter_map(|(image, _)| image.indexes.iter().rev().position(|own| own == index)).max();
         let mut built: Vec<Digest> = indexes.into_iter().filter(|index| successors(index).is_some()).collect();
@@ -113,6 +115,9 @@ impl ImageStore {
         for image in images.values().filter(|image| image.indexes.iter().any(|index| built.contains(index))) {
             chosen.entry(image.id).or_insert_with(|| (image.clone(), BTreeSet::new()));
         }
+        built.extend(
+            named.filter(|digest| self.content.contains(digest) && chosen.values().any(|(image, _)| image.aliases.contains(digest))),
+        );
         Ok((chosen, built))
     }
 }
