@@ -48,11 +48,9 @@ impl Job {
     async fn stage_paused(&self, client: &mut Client, backups: &[v1::StoredBackup]) -> Result<(), Failure> {
         let (engine, names) = (&self.node.engine, &Vec::from_iter(backups.iter().map(|backup| backup.name.clone())));
         let read = move |directories: Vec<PathBuf>| async move {
-            // Uploads most of the data before the pause. Files change meanwhile, which may even end the process.
+            // Uploads most of the data before the pause. Files change meanwhile, so errors do not count.
             let _ = self.stage_directories(client, backups, &directories).await;
-            if self.step(client.discard()).await.is_err() {
-                *client = self.open().await?;
-            }
+            self.step(client.discard()).await?;
             engine.while_paused(names, directories.clone(), self.stage_directories(client, backups, &directories)).await
         };
         engine.with_directories(names, read).await?;
@@ -67,11 +65,12 @@ impl Job {
     }
 
     async fn stage_directories(&self, client: &mut Client, backups: &[v1::StoredBackup], directories: &[PathBuf]) -> Result<(), Failure> {
-        let taken_ms = now_ms();
+        let (taken_ms, mut outcome) = (now_ms(), Ok(()));
         for (backup, directory) in backups.iter().zip(directories) {
-            self.step(client.stage_directory(&taken_at(backup, taken_ms), directory)).await?;
+            // Also after a failure: the first pass must reach every directory.
+            outcome = outcome.and(self.step(client.stage_directory(&taken_at(backup, taken_ms), directory)).await);
         }
-        Ok(())
+        outcome
     }
 
     async fn stage_dump(&self, client: &mut Client, backup: &v1::StoredBackup, dump: v1::DumpCommand) -> Result<(), Failure> {

@@ -11,16 +11,13 @@ use crate::{
     volume::{VolumeRequest, exchange},
 };
 
+type Fill = Box<dyn FnOnce(PathBuf) -> BoxFuture<'static, Result<(), Failure>> + Send>;
+
 impl Engine {
     /// Like [`Engine::import_volume`], with the files that `fill` writes into an empty directory.
     ///
     /// With `kept`, the volume exists and no container runs with it. Its files become that new volume when the others are complete.
-    pub async fn restore_volume(
-        &self,
-        request: VolumeRequest,
-        kept: Option<VolumeName>,
-        fill: Box<dyn FnOnce(PathBuf) -> BoxFuture<'static, Result<(), Failure>> + Send>,
-    ) -> Result<(), Failure> {
+    pub async fn restore_volume(&self, request: VolumeRequest, kept: Option<VolumeName>, fill: Fill) -> Result<(), Failure> {
         let (inner, runtime) = (self.inner.clone(), tokio::runtime::Handle::current());
         // The failure of `fill` bypasses the engine's errors, and so keeps its kind and hint.
         let (failed, mut failure) = tokio::sync::oneshot::channel();
