@@ -36,6 +36,9 @@ pub struct Cluster {
     pub certificates: Vec<Certificate>,
     #[serde(skip)]
     pub safeguards: Safeguards,
+    /// Those of off-site backups, as the leader has found them.
+    #[serde(skip)]
+    pub backup_problems: Vec<v1::Problem>,
     #[serde(skip)]
     pub failed_releases: Vec<FailedRelease>,
     #[serde(skip)]

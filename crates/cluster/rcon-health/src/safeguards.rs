@@ -24,7 +24,7 @@ impl Safeguards {
         // A list of volumes has a replication once for each of its volumes.
         standbys.sort_by_cached_key(|view| (view.volumes.clone(), view.primary.clone()));
         standbys.dedup_by(|a, b| a.volumes == b.volumes && a.primary == b.primary);
-        let lacks_backups = cluster.is_some_and(|cluster| cluster.backup_status.is_none());
+        let lacks_backups = cluster.is_some_and(|cluster| cluster.backup_status.is_none() && cluster.repository.is_none());
         let cluster = cluster.filter(|cluster| cluster.backups.is_some());
         Self {
             standbys,

@@ -12,8 +12,9 @@ use rcon_rpc::{
     Routes,
     v1::{
         alerts_server::AlertsServer, certificate_authority_server::CertificateAuthorityServer, certificates_server::CertificatesServer,
-        control_server::ControlServer, node_session_server::NodeSessionServer, secrets_server::SecretsServer,
-        services_server::ServicesServer, session_reports_server::SessionReportsServer, stacks_server::StacksServer,
+        control_server::ControlServer, node_session_server::NodeSessionServer, repository_server::RepositoryServer,
+        secrets_server::SecretsServer, services_server::ServicesServer, session_reports_server::SessionReportsServer,
+        stacks_server::StacksServer,
     },
 };
 use rcon_state::State;
@@ -29,6 +30,7 @@ use crate::{
     observe::{self, Counters},
     replica::Replica,
     reports::{ReportService, report_loop},
+    repository::{self, RunDataTask, api::RepositoryApi},
     secrets::SecretsApi,
     services::ServicesApi,
     session_service::SessionService,
@@ -49,7 +51,7 @@ impl ManagerGate {
             .add_service(raft.service())
     }
 
-    /// What managers serve on the unix socket: `Control`, `Services`, `Stacks`, `Alerts`, `Secrets` and `Certificates`.
+    /// What managers serve on the unix socket: `Control`, `Services`, `Stacks`, `Alerts`, `Secrets`, `Certificates` and `Repository`.
     #[must_use]
     pub fn local_routes(&self) -> Routes {
         Routes::new(ControlServer::new(ControlService::new(self.clone())))
@@ -58,6 +60,7 @@ impl ManagerGate {
             .add_service(AlertsServer::new(AlertsApi { gate: self.clone() }))
             .add_service(SecretsServer::new(SecretsApi { gate: self.clone() }))
             .add_service(CertificatesServer::new(CertificatesApi { gate: self.clone() }))
+            .add_service(RepositoryServer::new(RepositoryApi { gate: self.clone() }))
     }
 }
 
@@ -105,6 +108,11 @@ impl Manager {
         self.work.spawn(rcon_spawn::boxed(crate::backups::run(Arc::clone(&self.shared), store)));
     }
 
+    /// Says how tasks for snapshots and off-site backups reach their nodes. Call it once.
+    pub fn run_data_tasks_with(&self, run: RunDataTask) {
+        self.shared.backups.run_task.get_or_init(|| run);
+    }
+
     /// The metrics of services, routes and certificates as this manager has applied them, in Prometheus' text format.
     #[must_use]
     pub fn metrics(&self) -> String {
@@ -115,6 +123,7 @@ impl Manager {
             + &observe::backup_metrics(&state)
             + &observe::route_metrics(&state, rcon_clock::now_ms())
             + &observe::standbys::text(&standbys)
+            + &repository::leader::metrics(&self.shared)
     }
 
     /// The state as it is applied here.

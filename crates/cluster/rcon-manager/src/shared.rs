@@ -64,6 +64,8 @@ pub struct Shared {
     pub(crate) dns_records: Records,
     /// What was last read from nodes for the list of problems.
     pub(crate) problems: crate::problems::Cache,
+    /// What off-site backups need.
+    pub(crate) backups: crate::repository::Backups,
 }
 
 impl Shared {
@@ -87,6 +89,7 @@ impl Shared {
             join_failures: Mutex::new(FailureLimiter::default()),
             dns_records: Records::default(),
             problems: Default::default(),
+            backups: Default::default(),
         }
     }
 

@@ -87,7 +87,7 @@ pub enum Kind {
     Container,
     /// The standby of a volume.
     Standby,
-    /// The backups of the cluster's state.
+    /// The backups of the cluster's state, and off-site backups.
     Backup,
     /// The alert URL or the heartbeat URL.
     Alert,
@@ -161,6 +161,10 @@ pub fn find(cluster: &Cluster, reports: &Reports, now_ms: u64) -> Vec<Problem> {
     problems.extend(cluster.failed_releases.iter().map(stacks::failed));
     problems.extend(of_services(cluster, now_ms));
     problems.extend(safeguards::find(cluster));
+    problems.extend(cluster.backup_problems.iter().map(|found| {
+        let severity = if found.severity() == v1::ProblemSeverity::Error { Severity::Error } else { Severity::Warning };
+        Problem::new(Kind::Backup, severity, &found.title, &found.detail, &found.remedy)
+    }));
     problems.extend(networks::find(cluster));
     floating::add(cluster, &mut problems);
     problems.sort_by_key(|problem| (problem.severity, problem.kind));

@@ -1,7 +1,7 @@
 //! Automatic backups. The leader encrypts the state, has nodes store it, and records the outcome in the cluster object, so that any
 //! manager can report it and the next leader continues the schedule.
 
-mod plan;
+pub mod plan;
 pub mod settings;
 #[cfg(test)]
 mod tests;

@@ -58,10 +58,11 @@ fn wanted_copies(state: &State) -> usize {
 }
 
 /// A digest of what a restored cluster could not work out again. Tasks, endpoints and the liveness of nodes are left out.
-fn fingerprint(state: &State) -> Bytes {
+pub fn fingerprint(state: &State) -> Bytes {
     let mut digest = Sha256::new();
     if let Some(cluster) = state.cluster() {
-        digest.update(v1::Cluster { version: 0, backup_status: None, ..cluster.clone() }.encode_to_vec());
+        let repository = cluster.repository.clone().map(|all| v1::BackupRepository { checked_ms: 0, damage: String::new(), ..all });
+        digest.update(v1::Cluster { version: 0, backup_status: None, repository, ..cluster.clone() }.encode_to_vec());
     }
     for (_, node) in state.nodes() {
         digest.update(&node.public_key_digest);

@@ -30,10 +30,11 @@ pub fn update(state: &State, cluster: &mut v1::Cluster, asked: &v1::UpdateCluste
     Ok(())
 }
 
-/// The cluster without the key that authenticates backups.
+/// The cluster without the keys of its backups.
 pub fn redact(mut cluster: v1::Cluster) -> v1::Cluster {
     if let Some(keys) = cluster.backups.as_mut().and_then(|settings| settings.keys.as_mut()) {
         keys.authentication_key.clear();
     }
+    cluster.repository = cluster.repository.map(crate::repository::settings::redact);
     cluster
 }

@@ -21,6 +21,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         // Also when the value is stored already: the migration overrides it.
         shared.replica.require_migrated().await?;
     }
+    let connected = Box::pin(crate::repository::settings::connect(shared, asked.repository.as_ref())).await?;
     let new_key = UnlockKey::generate()?;
     let mut shown = None;
     let mut of_ingress = Vec::new();
@@ -29,6 +30,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         crate::version::require("cluster", asked.version, old.version)?;
         let mut new = changed(old, asked)?;
         crate::backups::settings::update(state, &mut new, asked, rcon_clock::now_ms())?;
+        if let Some(update) = &asked.repository {
+            new.repository = crate::repository::settings::changed(new.repository.take(), update, connected.clone(), rcon_clock::now_ms())?;
+        }
         if let Some(update) = &asked.floating {
             crate::floating::settings::update(state, &mut new, update, shared.replica.consensus().now_ms())?;
         }

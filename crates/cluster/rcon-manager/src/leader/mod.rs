@@ -40,6 +40,7 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         work.spawn(rcon_spawn::boxed(crate::verdicts::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(withdrawal::run(Arc::clone(&shared))));
         work.spawn(rcon_spawn::boxed(certificates::run(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(crate::repository::leader::run(Arc::clone(&shared))));
         let ended = leads.wait_for(|leads| !*leads).await.is_err();
         work.shutdown().await;
         *shared.liveness.locked() = None;

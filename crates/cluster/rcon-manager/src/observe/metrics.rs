@@ -92,6 +92,7 @@ pub fn sample_metrics() -> String {
         + &super::backups::text(&v1::BackupStatus::default())
         + &super::routes::sample()
         + &super::standbys::sample()
+        + &crate::repository::leader::metric(&[Default::default()])
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ pub(super) async fn read(shared: &Arc<Shared>, state: &State) -> Result<Cluster,
     Ok(Cluster {
         safeguards: Safeguards::new(state.cluster(), standbys, alerts, now_ms()),
         networks: state.networks().map(|(_, network)| Network::new(network, encrypts_overlays)).collect(),
+        backup_problems: crate::repository::leader::problems(shared),
         floating: rcon_planner::floating::status(state),
         failed_releases: state.stacks().filter_map(FailedRelease::of).collect(),
         ..cluster

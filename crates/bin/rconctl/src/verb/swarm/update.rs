@@ -10,6 +10,7 @@ use super::{
     alerts,
     automatic_backups::{self, key_file},
     certificate_life, fixed_settings, floating,
+    repository_file::read_login,
     unlock_key::explained,
 };
 use crate::{
@@ -29,6 +30,15 @@ pub struct Args {
     /// Back up the cluster automatically for the age key in this file, which is created if it does not exist ('' turns that off)
     #[arg(long, value_name = "FILE")]
     backup_key: Option<String>,
+    /// Back up services' data and the cluster to the restic repository that this file of variables names ('' turns that off)
+    #[arg(long, value_name = "@FILE")]
+    backup_repo: Option<String>,
+    /// Time between two backups to the repository (default 1h)
+    #[arg(long, value_name = "DURATION", value_parser = alerts::delay_ms)]
+    backup_interval: Option<u64>,
+    /// Number of daily backups that the repository keeps (default 30)
+    #[arg(long, value_name = "NUMBER")]
+    backup_keep_days: Option<u32>,
     /// Encrypt every new overlay network, unless it has the option encrypted=false
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     encrypt_overlays: Option<bool>,
@@ -128,7 +138,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
-    let ingress = args.ingress()?;
+    let (ingress, repository) = (args.ingress()?, args.repository()?);
     let floating = floating::update(&args.floating_address, args.floating_address_job.clone())?;
     let before = if floating.is_some() { Some(automatic_backups::cluster(agent).await?.floating.unwrap_or_default()) } else { None };
     let pools = args.add_addr_pool.iter().map(|pool| parse_prefix("--add-addr-pool", pool)).collect::<Result<_, _>>()?;
@@ -145,6 +155,7 @@ async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
         task_history_limit: args.task_history_limit,
         ingress,
         floating,
+        repository,
         ..Default::default()
     };
     let updated = answer(agent.control().update_cluster(asked)).await?;
@@ -165,6 +176,9 @@ async fn update_cluster(args: Args, agent: &Agent) -> Outcome {
     }
     if args.backup_key.as_ref().is_some_and(|path| !path.is_empty()) {
         automatic_backups::show(agent, &automatic_backups::wait(agent).await?).await?;
+    }
+    if args.backup_repo.is_some_and(|file| !file.is_empty()) {
+        Box::pin(crate::verb::volume::backup::create(agent, v1::BackUpRequest { only_state: true, ..Default::default() })).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -188,6 +202,13 @@ impl Args {
             format: self.alert_format.map(|format| v1::AlertFormat::from(format).into()),
             delay_ms: self.alert_after,
         })
+    }
+
+    fn repository(&self) -> Result<Option<v1::RepositoryUpdate>, Report> {
+        let login = self.backup_repo.as_deref().map(|file| if file.is_empty() { Ok(Default::default()) } else { read_login(file) });
+        let update =
+            v1::RepositoryUpdate { login: login.transpose()?, interval_ms: self.backup_interval, keep_days: self.backup_keep_days };
+        Ok(Some(update).filter(|update| *update != v1::RepositoryUpdate::default()))
     }
 
     /// The change of the settings for routes, if any. An empty value restores a default; the managers check the others.
