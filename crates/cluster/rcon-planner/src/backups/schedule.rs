@@ -156,7 +156,7 @@ impl Schedule {
             _ if !self.is_active() || matches!(unit.work, Work::Skipped(_)) => false,
             // The check ends `is_restored`.
             Work::Check => (is_old || self.repository.is_restored) && !self.units.iter().any(is_untried),
-            Work::State => is_old || (Some(self.changed_ms) > last_ms && now_ms.abs_diff(self.changed_ms) >= STATE_DELAY_MS),
+            Work::State => is_old || (Some(self.changed_ms) > last_ms && now_ms >= self.changed_ms + STATE_DELAY_MS),
             _ => is_old,
         }
     }

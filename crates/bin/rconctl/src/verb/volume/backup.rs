@@ -23,13 +23,14 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Back up volumes now, and then the cluster's state
+    #[command(after_help = "Example: rconctl volume backup create shop_orders")]
     Create {
         /// Volumes or bound directories (default: all, and the images that no registry has)
         #[arg(value_name = "VOLUME")]
         volumes: Vec<String>,
     },
     /// List the backups in the repository
-    #[command(alias = "list")]
+    #[command(alias = "list", after_help = "Example: rconctl volume backup ls shop_orders")]
     Ls {
         /// Volume or bound directory (default: the newest backup of each)
         volume: Option<String>,
@@ -37,6 +38,7 @@ enum Verb {
         format: ListFormat,
     },
     /// Delete expired backups, and read a part of the data back
+    #[command(after_help = "Example: rconctl volume backup check --all")]
     Check {
         /// Read all data
         #[arg(long)]
