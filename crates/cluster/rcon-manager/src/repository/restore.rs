@@ -1,0 +1,72 @@
+//! `Repository.Restore`. The planner decides; this has the nodes download, and then gives the slots their data.
+
+use futures::{StreamExt, stream};
+use rcon_planner::backups::restore::{Restore, Restorer, images};
+use rcon_proto::v1::{self, data_task::Task};
+use rcon_rpc::v1::images_client::ImagesClient;
+use rcon_types::Failure;
+
+use super::{list, run_on};
+use crate::{replication, services::volumes, shared::Shared};
+
+/// A download that fails is an error once the others have ended, so `failures` has only what another attempt would not bring back.
+pub(super) async fn restore(shared: &Shared, request: &v1::RestoreVolumesRequest) -> Result<v1::RestoredVolumes, Failure> {
+    let request = &v1::RestoreVolumesRequest { volume: volumes::stored_name(&request.volume), ..request.clone() };
+    let (backups, mut answer) = (Box::pin(list(shared)).await?, v1::RestoredVolumes::default());
+    if request.lost {
+        Box::pin(restore_images(shared, &backups, &mut answer)).await?;
+    }
+    let state = shared.replica.read().await?;
+    let views = replication::list(shared, &state, "").await?;
+    let (restores, failures) = Restorer { state: &state, request, backups: &backups, views: &views }.plan()?;
+    answer.failures.extend(failures.into_iter().map(|failure| format!("{}; {}", failure.message, failure.hint.unwrap_or_default())));
+    let downloads = Vec::from_iter(restores.iter().map(|restore| rcon_spawn::boxed(carry_out(shared, restore))));
+    for restored in rcon_spawn::boxed(stream::iter(downloads).buffer_unordered(state.node_count()).collect::<Vec<_>>()).await {
+        let v1::RestoredVolumes { volumes, warnings, .. } = restored?;
+        answer.volumes.extend(volumes);
+        answer.warnings.extend(warnings);
+    }
+    Ok(answer)
+}
+
+/// Loads the images that no node has on this manager, from which the other nodes fetch them.
+async fn restore_images(shared: &Shared, backups: &[v1::StoredBackup], answer: &mut v1::RestoredVolumes) -> Result<(), Failure> {
+    let (state, mut client, node) = (shared.replica.read().await?, ImagesClient::new(shared.daemon()?), shared.identity.node_id());
+    let needed = Vec::from_iter(state.services().filter_map(|(_, own)| own.spec.as_ref()?.task.as_ref()).flat_map(v1::TaskSpec::images));
+    for (image, is_local) in images(&state) {
+        let backup = backups.iter().rfind(|backup| backup.kind() == v1::BackupKind::Image && backup.name == image);
+        let matters = backup.is_some() || (is_local && needed.contains(&image));
+        if matters && Box::pin(client.keep_copy(v1::PinnedImage { image: image.to_owned() })).await.is_err() {
+            if let Some(backup) = backup {
+                let task = v1::RestoreTask { backups: vec![backup.clone()], ..Default::default() };
+                answer.volumes.extend(Box::pin(carry_out(shared, &Restore { node, task, lost: Vec::new() })).await?.volumes);
+            } else {
+                answer.failures.push(format!("image {image} has no backup; build it, and deploy its service again"));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn carry_out(shared: &Shared, restore: &Restore) -> Result<v1::RestoredVolumes, Failure> {
+    let (task, name) = (&restore.task, &restore.task.backups[0].name);
+    let node = rcon_planner::volumes::node_name(&shared.replica.state(), name, restore.node);
+    let during = |failure: Failure| failure.during(format!("could not restore `{name}` on node {node}"));
+    let outcome = Box::pin(run_on(shared, restore.node, Task::Restore(task.clone()))).await.map_err(during)?;
+    let mut rollback = v1::VolumeRollback::default();
+    if let Some(snapshot) = outcome.snapshots.first() {
+        let request =
+            v1::RollBackVolumeRequest { volume: name.clone(), from_node: restore.node.to_string(), snapshot_id: snapshot.id, all: true };
+        rollback = Box::pin(replication::roll_back(shared, &request)).await.map_err(during)?;
+    } else if !restore.lost.is_empty() {
+        volumes::run(shared, false, |state| restore.adopt(state)).await.map_err(during)?;
+    }
+    let restored = task.backups.iter().enumerate().map(|(index, backup)| v1::RestoredVolume {
+        backup: Some(backup.clone()),
+        target: task.targets.get(index).unwrap_or(&backup.name).clone(),
+        node: node.clone(),
+        kept_volume: outcome.kept_volumes.get(index).cloned().unwrap_or_default(),
+        saved: rollback.saved.take(),
+    });
+    Ok(v1::RestoredVolumes { volumes: restored.collect(), warnings: rollback.warnings, ..Default::default() })
+}
