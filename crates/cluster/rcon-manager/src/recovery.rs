@@ -6,7 +6,11 @@
 use std::time::{Duration, SystemTime};
 
 use rcon_identity::{CertificateChain, IdentityError, RequestedKey, RootBundle, Subject, UnlockKey, lock};
-use rcon_proto::{Message, convert, v1};
+use rcon_proto::{
+    Message,
+    backups::{FORMER_MANAGER_LABEL, RESTORING_LABEL},
+    convert, v1,
+};
 use rcon_state::{State, rejected_failure};
 use rcon_types::{Failure, FailureKind, NodeId, Role};
 use sha2::{Digest as _, Sha256};
@@ -15,7 +19,7 @@ use zeroize::Zeroizing;
 use crate::{
     authority::{authority, roots},
     random::{self, RandomError},
-    transaction::{op, transaction},
+    transaction::{milliseconds, op, transaction},
 };
 
 /// A backup begins so; then come the SHA-256 of the rest (32 bytes), and the state's snapshot.
@@ -46,6 +50,7 @@ pub fn unpack(backup: &[u8], key: Option<&UnlockKey>) -> Result<State, Failure> 
         let key = key.ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, "the backup is locked")
                 .hint("give the unlock key that the cluster had when the backup was made")
+                .field("unlock_key")
         })?;
         let opened = lock::open_with(key.as_bytes(), BACKUP, backup).ok_or_else(|| {
             Failure::new(FailureKind::InvalidArgument, IdentityError::WrongUnlockKey.to_string())
@@ -76,9 +81,6 @@ fn unpack_open(backup: &[u8]) -> Result<State, Failure> {
 /// # Errors
 /// When it is none.
 pub fn alone(state: &State, only: NodeId, address: &str, now: SystemTime) -> Result<State, Failure> {
-    let broken = |error: &dyn std::fmt::Display| {
-        Failure::new(FailureKind::Internal, error.to_string()).during("could not set up the cluster's state")
-    };
     let cluster = state.cluster().ok_or_else(|| broken(&"it contains no cluster"))?;
     let mut ops = vec![v1::op::Op::PutCluster(v1::Cluster { epoch: cluster.epoch + 1, ..cluster.clone() })];
     for (id, node) in state.nodes() {
@@ -90,11 +92,75 @@ pub fn alone(state: &State, only: NodeId, address: &str, now: SystemTime) -> Res
         }
     }
     ops.push(v1::op::Op::ReserveRaftId(v1::ReserveRaftId { node_id: convert::id_bytes(only), address: address.to_owned() }));
+    applied(state, ops, now)
+}
+
+fn broken(error: &dyn std::fmt::Display) -> Failure {
+    Failure::new(FailureKind::Internal, error.to_string()).during("could not set up the cluster's state")
+}
+
+fn applied(state: &State, ops: Vec<v1::op::Op>, now: SystemTime) -> Result<State, Failure> {
     let txn = transaction(random::id().map_err(RandomError::failure)?, now, ops.into_iter().map(op).collect());
     let mut after = state.clone();
     let outcome = after.apply(state.revision().0 + 1, &txn).map_err(|error| broken(&error))?;
     outcome.result.map_err(|rejected| rejected_failure(&rejected))?;
     Ok(after)
+}
+
+/// The manager whose id a new host gets, since the other nodes accept no other: the one that had its address, or else its name.
+fn predecessor(state: &State, host: &v1::NodeDescription, address: &str) -> Result<NodeId, Failure> {
+    let had_address = |node: &v1::Node| node.manager.as_ref().is_some_and(|manager| manager.address == address);
+    let had_name = |node: &v1::Node| node.description.as_ref().is_some_and(|former| former.hostname == host.hostname);
+    let best = state.managers().max_by_key(|(_, node)| (had_address(node), had_name(node)));
+    best.map(|(id, _)| id).ok_or_else(|| broken(&"it has no manager"))
+}
+
+/// Prepares a state from a repository for [`on_new_host`]. `epoch` is the latest of the cluster's backups there.
+///
+/// The host gets only the id of its predecessor, which keeps its labels, tasks and volumes under a new one. So every former node is down
+/// until it reconnects or is replaced by name, and the host is paused until the data is back.
+///
+/// # Errors
+/// When the state is not one of a whole cluster.
+pub fn from_repository(
+    state: &State,
+    host: &v1::NodeDescription,
+    address: &str,
+    (repository, epoch): (v1::BackupRepository, u64),
+    now: SystemTime,
+) -> Result<State, Failure> {
+    let (id, renamed) = (predecessor(state, host, address)?.to_bytes(), random::bytes::<16>().map_err(RandomError::failure)?);
+    // An id is random, so its bytes are found in exactly the fields that refer to the node.
+    let mut snapshot = Zeroizing::new(state.snapshot().encode_to_vec());
+    for start in 0..snapshot.len() {
+        if snapshot[start..].starts_with(&id) {
+            snapshot[start..start + id.len()].copy_from_slice(&renamed);
+        }
+    }
+    let state = State::decode_snapshot(&snapshot).map_err(|error| broken(&error))?;
+    let mut cluster = state.cluster().cloned().unwrap_or_default();
+    let kept = cluster.repository.get_or_insert_default();
+    (kept.access, kept.state_key, cluster.epoch) = (repository.access, repository.state_key, epoch.max(cluster.epoch));
+    let mut ops = vec![v1::op::Op::PutCluster(cluster)];
+    for (_, node) in state.nodes() {
+        let (mut node, node_id) = (node.clone(), node.id.clone());
+        node.labels.remove(RESTORING_LABEL);
+        node.labels.extend((node.role() == v1::Role::Manager).then(|| (FORMER_MANAGER_LABEL.to_owned(), String::new())));
+        ops.extend([v1::op::Op::ClearManager(node_id.clone()), v1::op::Op::UpdateNodeSpec(node)]);
+        ops.push(v1::op::Op::SetNodeState(v1::SetNodeState { node_id, state: v1::NodeState::Down.into(), ..Default::default() }));
+    }
+    ops.push(v1::op::Op::CreateNode(v1::Node {
+        id: id.to_vec().into(),
+        created_ms: milliseconds(now),
+        role: v1::Role::Manager.into(),
+        availability: v1::Availability::Pause.into(),
+        labels: [(RESTORING_LABEL.to_owned(), String::new())].into(),
+        description: Some(host.clone()),
+        public_key_digest: vec![0; 32].into(),
+        ..Default::default()
+    }));
+    ops.push(v1::op::Op::ReserveRaftId(v1::ReserveRaftId { node_id: id.to_vec().into(), address: address.to_owned() }));
+    applied(&state, ops, now)
 }
 
 /// A cluster on a new host.
@@ -122,17 +188,20 @@ pub fn on_new_host(
     key: &RequestedKey,
     now: SystemTime,
 ) -> Result<Restored, Failure> {
-    let broken = |why: &str| Failure::new(FailureKind::InvalidArgument, why).during("this backup is incomplete");
-    let had_address = |node: &v1::Node| node.manager.as_ref().is_some_and(|manager| manager.address == address);
-    let (node_id, _) = state.managers().max_by_key(|(_, node)| had_address(node)).ok_or_else(|| broken("it has no manager"))?;
-    let mut snapshot = state.snapshot();
+    let (node_id, mut snapshot) = (predecessor(state, &description, address)?, state.snapshot());
+    // No backup is late for the time in which the cluster did not exist.
+    if let Some(v1::Cluster { repository, backups, backup_status, .. }) = &mut snapshot.cluster {
+        repository.iter_mut().for_each(|repository| (repository.since_ms, repository.is_restored) = (milliseconds(now), true));
+        backups.iter_mut().for_each(|settings| settings.enabled_ms = milliseconds(now));
+        backup_status.iter_mut().for_each(|status| status.error.clear());
+    }
     for node in snapshot.nodes.iter_mut().filter(|node| node.id[..] == node_id.to_bytes()) {
         node.description = Some(description.clone());
         node.public_key_digest = key.digest().to_vec().into();
         node.control_address_override.clear();
         node.reached_addresses.clear();
     }
-    let state = State::from_snapshot(snapshot).map_err(|error| broken(&error.to_string()))?;
+    let state = State::from_snapshot(snapshot).map_err(|error| broken(&error))?;
     let authority = authority(&state)?;
     let life = Duration::from_secs(state.cluster().map_or(0, |cluster| cluster.certificate_life_s));
     let subject = Subject { node_id, role: Role::Manager, cluster_id: authority.cluster_id() };
@@ -157,6 +226,28 @@ mod tests {
         assert!(after.node(second).unwrap().manager.as_ref().unwrap().raft_id > fixture.state.revision().0, "its Raft id is a new one");
         let stranger = NodeId::from_bytes([77; 16]);
         assert!(alone(&fixture.state, stranger, "10.0.0.2:2377", now()).is_err());
+    }
+
+    #[test]
+    fn a_host_that_restores_from_a_repository_gets_a_managers_id_but_not_its_labels_or_volumes() {
+        let mut fixture = Fixture::new();
+        let id = fixture.founded.node_id;
+        let node = v1::Node { labels: [("disk".to_owned(), "ssd".to_owned())].into(), ..fixture.state.node(id).unwrap().clone() };
+        let copy = v1::VolumeCopy { name: "data".to_owned(), node_id: node.id.clone(), used: true, ..Default::default() };
+        let edit = v1::EditVolumes { copies: vec![copy], ..Default::default() };
+        fixture.apply(vec![v1::op::Op::UpdateNodeSpec(node), v1::op::Op::EditVolumes(edit)]);
+        let repository = v1::BackupRepository { state_key: vec![7; 32].into(), ..Default::default() };
+        let state = from_repository(&fixture.state, &description(9), "10.0.0.9:2377", (repository.clone(), 5), now()).unwrap();
+        let Restored { state, node_id, .. } = on_new_host(&state, description(9), "10.0.0.9:2377", &requested_key(), now()).unwrap();
+
+        let (own, (former_id, former)) = (state.node(id).unwrap(), state.nodes().find(|(other, _)| *other != id).unwrap());
+        assert_eq!((node_id, state.epoch(), own.availability()), (id, 6, v1::Availability::Pause));
+        assert_eq!(Vec::from_iter(own.labels.keys()), [RESTORING_LABEL]);
+        assert_eq!(Vec::from_iter(former.labels.keys()), ["disk", FORMER_MANAGER_LABEL]);
+        assert_eq!((former.state(), former.role()), (v1::NodeState::Down, v1::Role::Worker));
+        assert_eq!(Vec::from_iter(state.volume_copies("data").map(|(node, _)| node)), [former_id]);
+        let expected = v1::BackupRepository { since_ms: milliseconds(now()), is_restored: true, ..repository };
+        assert_eq!(state.cluster().unwrap().repository, Some(expected));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use rcon_planner::backups::restore::{Restore, Restorer};
 use rcon_proto::{
+    backups::RESTORING_LABEL,
     convert::id_bytes,
     repository::BACKUP_LABEL,
     v1::{self, BackupKind, RestoreVolumesRequest as Request, StoredBackup, VolumeContent},
@@ -193,4 +194,26 @@ fn a_standby_with_a_later_snapshot_is_promoted_instead() {
     };
     assert!(plan(Some(11)).unwrap_err().to_string().contains("`rconctl volume promote data h2`"));
     assert_eq!([Some(9), None].map(|point_ms| plan(point_ms).unwrap().0.len()), [1, 1]);
+}
+
+#[test]
+fn a_paused_node_gets_lost_data_only_during_the_restore_of_the_cluster() {
+    let mut cluster = Cluster::running(2, db(1));
+    let backups = [backup(&cluster, "data", 1, 10)];
+    cluster.remove_node(1);
+    cluster.set_availability(2, v1::Availability::Pause);
+    assert_refused(&cluster, &backups, &lost(), "no node can take");
+    cluster.label(2, RESTORING_LABEL, "");
+    assert_eq!(describe(&cluster, &backups, &lost()), ["data@10 data h2"]);
+}
+
+#[test]
+fn a_global_services_volume_that_is_younger_than_its_hosts_backup_is_restored_once() {
+    let mut cluster = Cluster::running(1, global().volume("local"));
+    let of_host = |taken_ms| [StoredBackup { owner: "web.h1".into(), ..backup(&cluster, "data", 1, taken_ms) }];
+    let (earlier, later) = (of_host(10), of_host(cluster.log.now_ms));
+    assert!(describe(&cluster, &later, &lost()).is_empty());
+    assert_refused(&cluster, &earlier, &lost(), "service `web` uses `data`");
+    cluster.put_volume(1, "data", VolumeContent::Data);
+    assert!(describe(&cluster, &earlier, &lost()).is_empty());
 }

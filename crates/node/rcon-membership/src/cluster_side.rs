@@ -13,6 +13,14 @@ use tokio::sync::broadcast;
 
 use crate::settings::NodeSettings;
 
+/// A cluster's state as a manager has packed it.
+pub struct Backup {
+    /// Autolock may have sealed them.
+    pub bytes: Vec<u8>,
+    /// The repository that it comes from, and the latest epoch of the cluster's backups there.
+    pub repository: Option<(v1::BackupRepository, u64)>,
+}
+
 /// How a node starts to serve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Entry {
@@ -79,7 +87,7 @@ pub trait ClusterSide: LocalManager {
     /// Brings a cluster back out of such a file, with this node as its only manager, and serves it. Leaves nothing behind where it fails.
     async fn restore(
         &self,
-        backup: &[u8],
+        backup: Backup,
         unlock_key: Option<UnlockKey>,
         settings: &NodeSettings,
         description: v1::NodeDescription,

@@ -14,6 +14,16 @@ pub(super) async fn restore(shared: &Shared, request: &v1::RestoreVolumesRequest
     let request = &v1::RestoreVolumesRequest { volume: volumes::stored_name(&request.volume), ..request.clone() };
     let (backups, mut answer) = (Box::pin(list(shared)).await?, v1::RestoredVolumes::default());
     if request.lost {
+        // A node that has just joined may still have its data, or be the only one that can take it.
+        let has_reported = |_: &_| {
+            let state = shared.replica.state();
+            let is_awaited = |(id, node): (_, &v1::Node)| match node.state() {
+                v1::NodeState::Ready => state.nodes_without_inventory().any(|other| other == id),
+                other => other != v1::NodeState::Down,
+            };
+            !state.nodes().any(is_awaited)
+        };
+        let _ = tokio::time::timeout(crate::limits::VOLUME_REPORT_DEADLINE, shared.replica.revision().wait_for(has_reported)).await;
         Box::pin(restore_images(shared, &backups, &mut answer)).await?;
     }
     let state = shared.replica.read().await?;

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::v1::{self, BackupKind, StoredBackup, VolumeCopy};
+use rcon_proto::{
+    backups::RESTORING_LABEL,
+    v1::{self, BackupKind, StoredBackup, VolumeCopy},
+};
 use rcon_rules::backup::Choice;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
@@ -12,8 +15,8 @@ pub use super::units::images;
 use crate::{
     scheduler::{check_node, takes_tasks},
     volumes::{
-        Decision, adopt, companions, current_copies, forget, hostname, is_down, is_unavailable, mounting_template, node_name, of_task,
-        replacement,
+        Decision, adopt, companions, current_copies, current_template, forget, hostname, is_down, is_unavailable, mounting_template,
+        node_name, of_slot, of_task, replacement,
     },
 };
 
@@ -76,7 +79,35 @@ impl<'a> Restorer<'a> {
                 plan.1.extend(refused);
             }
         }
+        self.global_volumes(&mut plan);
         Ok(plan)
+    }
+
+    /// A global service has no claims. A node has lost its volume if that is absent, or was created empty after the host's last backup.
+    fn global_volumes(self, plan: &mut Plan) {
+        let state = self.state;
+        let specs = state.services().filter_map(|(_, service)| service.spec.as_ref()).filter(|spec| spec.mode().is_global());
+        for template in specs.filter_map(|spec| current_template(state, &spec.name)) {
+            for (id, node) in state.nodes().filter(|(id, _)| !is_down(state, *id)) {
+                let owner = format!("{}.{}", template.service_name, hostname(state, id).unwrap_or_default());
+                for volume in of_slot(state, template, 0, Some(id)) {
+                    let is_its =
+                        |backup: &&StoredBackup| self.is_own(backup) && backup.owner == owner && backup.kind() == BackupKind::Files;
+                    let series = Vec::from_iter(self.backups_of(&volume.name).filter(is_its));
+                    let found = state.reported_volume(&volume.name, id).filter(|found| found.has_data());
+                    let created_ms = found.map_or(node.created_ms, |found| if found.imported { 0 } else { found.created_ms });
+                    let is_lost = series.last().is_some_and(|newest| newest.taken_ms < created_ms);
+                    match series
+                        .iter()
+                        .rfind(|backup| is_lost && is_in_time(backup, self.request.at_ms))
+                        .map(|backup| self.in_place(backup, id, &[]))
+                    {
+                        Some(Ok(restore)) => plan.0.push(restore),
+                        refused => plan.1.extend(refused.and_then(Result::err)),
+                    }
+                }
+            }
+        }
     }
 
     /// The backup of the named volume. Those of other clusters count only by their id, or if this one has none.
@@ -228,7 +259,12 @@ impl<'a> Restorer<'a> {
     fn place(self, name: &str, host: &str, plan: &Plan, fits: impl Fn(NodeId, &v1::Node) -> bool) -> Result<NodeId, Failure> {
         let (state, named) = (self.state, self.named_node()?);
         let planned = |id| plan.0.iter().filter(|restore| restore.node == id).map(|restore| restore.task.backups.len()).sum::<usize>();
-        let nodes = state.nodes().filter(|(id, node)| named.is_none_or(|named| named == *id) && takes_tasks(node) && fits(*id, node));
+        // `swarm restore` pauses its nodes until they have their data.
+        let nodes = state.nodes().map(|(id, node)| {
+            let availability = if node.labels.contains_key(RESTORING_LABEL) { v1::Availability::Active.into() } else { node.availability };
+            (id, v1::Node { availability, ..node.clone() })
+        });
+        let nodes = nodes.filter(|(id, node)| named.is_none_or(|named| named == *id) && takes_tasks(node) && fits(*id, node));
         let best = nodes.min_by_key(|(id, _)| (hostname(state, *id) != Some(host), state.volume_copies_on(*id).count() + planned(*id)));
         let hint = "it needs an active node that suits its services and has their other data; add one, or change labels or --node";
         best.map_or_else(|| refuse(format!("no node can take `{name}`"), hint), |(id, _)| Ok(id))

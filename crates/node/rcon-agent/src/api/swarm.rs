@@ -1,11 +1,12 @@
 //! The service `Swarm`.
 
-use std::{pin::Pin, sync::Arc};
+use std::{collections::BTreeSet, io::Cursor, pin::Pin, sync::Arc};
 
-use rcon_membership::membership::Membership;
+use rcon_membership::{cluster_side::Backup, membership::Membership};
 use rcon_operations::Volumes;
 use rcon_proto::{
     Bytes,
+    repository::STATE_SEAL,
     v1::{self, swarm_restore_request::Part},
 };
 use rcon_rpc::{
@@ -17,6 +18,7 @@ use rcon_rpc::{
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::Stream;
 
+use super::NodeContainersService;
 use crate::limits;
 
 /// Bytes of a backup in one message.
@@ -26,13 +28,40 @@ const PIECE_BYTES: usize = 256 * 1024;
 pub struct SwarmService {
     membership: Arc<Membership>,
     volumes: Volumes,
+    node: NodeContainersService,
 }
 
 impl SwarmService {
     /// The service over this host's membership.
     #[must_use]
-    pub fn new(membership: Arc<Membership>, volumes: Volumes) -> Self {
-        Self { membership, volumes }
+    pub fn new(membership: Arc<Membership>, volumes: Volumes, node: NodeContainersService) -> Self {
+        Self { membership, volumes, node }
+    }
+
+    /// The newest state in a repository. Workers can write there, so one that does not open is refused, and never skipped.
+    async fn stored_state(&self, asked: v1::RepositoryState) -> Result<(Backup, Option<v1::StoredBackup>), Failure> {
+        let refusal = |why: &str, hint: String| Failure::new(FailureKind::FailedPrecondition, why).hint(hint);
+        let (launcher, login) = (self.node.data_tasks()?.launcher(), asked.login.unwrap_or_default());
+        let repository = Box::pin(launcher.connect(&login, false)).await?;
+        let mut client = Box::pin(launcher.open(&repository.access.clone().unwrap_or_default())).await?;
+        let mut states = client.list().await?;
+        states.retain(|state| state.kind() == v1::BackupKind::State && state.cluster_id.starts_with(&asked.cluster_id));
+        let clusters = Vec::from_iter(BTreeSet::from_iter(states.iter().map(|state| state.cluster_id.as_str())));
+        if clusters.len() > 1 {
+            return Err(refusal("the repository has several clusters", format!("choose with --cluster: {}", clusters.join(", "))));
+        }
+        let epoch = states.iter().map(|state| state.epoch).max().unwrap_or(0).min(u32::MAX.into());
+        states.retain(|state| asked.at_ms == 0 || state.taken_ms <= asked.at_ms);
+        let newest = states.into_iter().max_by_key(|state| (state.epoch, state.taken_ms));
+        let newest = newest.ok_or_else(|| refusal("the repository has no such backup of a cluster", "check --cluster and --at".into()))?;
+        let mut sealed = vec![0; usize::try_from(newest.size_bytes).unwrap_or(usize::MAX).min(limits::BACKUP_BYTES)];
+        client.read_stream(&newest.id, &mut Cursor::new(&mut sealed[..])).await?;
+        let key = <&[u8; 32]>::try_from(&repository.state_key[..]).ok();
+        let opened = key.and_then(|key| rcon_identity::lock::open_with(key, STATE_SEAL, &sealed)).ok_or_else(|| {
+            let hint = format!("use the password that the cluster had, or an earlier backup: --at {}", (newest.taken_ms / 1000).max(1) - 1);
+            refusal(&format!("backup {:.8} was not sealed by a manager with this password", newest.id), hint)
+        })?;
+        Ok((Backup { bytes: opened.to_vec(), repository: Some((repository, epoch)) }, Some(newest)))
     }
 }
 
@@ -44,8 +73,10 @@ async fn to_the_end<T: Send + 'static>(change: impl Future<Output = Result<T, Fa
     }
 }
 
-/// The settings that come first, and the backup after them.
-async fn whole_backup(mut parts: Streaming<v1::SwarmRestoreRequest>) -> Result<(v1::SwarmInitRequest, Vec<u8>), Status> {
+/// The settings that come first, and after them the backup or where it is.
+async fn whole_backup(
+    mut parts: Streaming<v1::SwarmRestoreRequest>,
+) -> Result<(v1::SwarmInitRequest, Vec<u8>, Option<v1::RepositoryState>), Status> {
     let refuse = |why: &str| failure_to_status(Failure::new(FailureKind::InvalidArgument, why));
     let Some(v1::SwarmRestoreRequest { part: Some(Part::Head(head)) }) = parts.message().await? else {
         return Err(refuse("the first message of a restore must have the addresses of this host"));
@@ -55,7 +86,8 @@ async fn whole_backup(mut parts: Streaming<v1::SwarmRestoreRequest>) -> Result<(
         match part {
             Some(Part::Data(data)) if backup.len() + data.len() <= limits::BACKUP_BYTES => backup.extend_from_slice(&data),
             Some(Part::Data(_)) => return Err(refuse("the backup exceeds the size limit")),
-            Some(Part::Complete(true)) => return Ok((head, backup)),
+            Some(Part::Complete(true)) => return Ok((head, backup, None)),
+            Some(Part::Repository(asked)) => return Ok((head, backup, Some(asked))),
             _ => break,
         }
     }
@@ -80,9 +112,13 @@ impl SwarmHandler for SwarmService {
     }
 
     async fn restore(&self, request: Request<Streaming<v1::SwarmRestoreRequest>>) -> Result<Response<v1::SwarmRestoreResponse>, Status> {
-        let (head, backup) = whole_backup(request.into_inner()).await?;
+        let (head, bytes, asked) = whole_backup(request.into_inner()).await?;
+        let (state, backup) = match asked {
+            Some(asked) => Box::pin(self.stored_state(asked)).await.map_err(failure_to_status)?,
+            None => (Backup { bytes, repository: None }, None),
+        };
         let membership = self.membership.clone();
-        to_the_end(async move { membership.restore(head, &backup).await }).await
+        to_the_end(async move { Ok(v1::SwarmRestoreResponse { backup, ..membership.restore(head, state).await? }) }).await
     }
 
     async fn unlock(&self, request: Request<v1::SwarmUnlockRequest>) -> Result<Response<v1::SwarmUnlockResponse>, Status> {

@@ -12,7 +12,7 @@ use tracing::info;
 use super::{Active, Membership};
 use crate::{
     addresses::{self, AddressFlags},
-    cluster_side::Entry,
+    cluster_side::{Backup, Entry},
     join_probe::Greeter,
     settings::NodeSettings,
 };
@@ -145,7 +145,7 @@ impl Membership {
     ///
     /// # Errors
     /// When the host is in one, the file is none, or the addresses cannot be.
-    pub async fn restore(self: &Arc<Self>, asked: v1::SwarmInitRequest, backup: &[u8]) -> Result<v1::SwarmRestoreResponse, Failure> {
+    pub async fn restore(self: &Arc<Self>, asked: v1::SwarmInitRequest, backup: Backup) -> Result<v1::SwarmRestoreResponse, Failure> {
         let mut active = self.active.lock().await;
         self.require_outside(active.is_some())?;
         let settings = addresses::choose(flags(&asked), &[]).await?;
@@ -162,7 +162,7 @@ impl Membership {
         let node = identity.own().node_id;
         info!(%node, cluster = %identity.own().cluster_id, "cluster restored");
         *active = Some(self.start(identity, settings, None).await?);
-        Ok(v1::SwarmRestoreResponse { node_id: convert::id_bytes(node) })
+        Ok(v1::SwarmRestoreResponse { node_id: convert::id_bytes(node), backup: None })
     }
 
     fn require_outside(&self, active: bool) -> Result<(), Failure> {

@@ -1,5 +1,7 @@
 //! `rconctl swarm restore`
 
+mod repository;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
@@ -33,7 +35,7 @@ const MAX_BACKUP_BYTES: usize = rcon_proto::backups::MAX_BYTES + (1 << 20);
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Backup file, - for standard input, or the name of an automatic backup (default: the newest automatic one)
-    #[arg(required_unless_present = "key_file")]
+    #[arg(required_unless_present_any = ["key_file", "backup_repo"])]
     file: Option<String>,
     /// Also look for automatic backups on this surviving node, over ssh (repeatable)
     #[arg(long, value_name = "[USER@]HOST[:PORT]", requires = "key_file")]
@@ -41,6 +43,8 @@ pub struct Args {
     /// File with the key that the backup is encrypted with; it may hold several
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    #[command(flatten)]
+    repository: repository::Args,
     /// Address, DNS name or interface advertised to other nodes, with an optional :PORT (default 2377)
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     advertise_addr: String,
@@ -54,6 +58,12 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let (advertise_addr, listen_addr, data_path_addr) =
+        (args.advertise_addr.clone(), args.listen_addr.clone(), args.data_path_addr.clone());
+    let head = v1::SwarmInitRequest { advertise_addr, listen_addr, data_path_addr, ..Default::default() };
+    if let Some(file) = &args.repository.backup_repo {
+        return Box::pin(repository::run(file, &args.repository, head, agent)).await;
+    }
     let mut backup = Box::pin(load(&args, agent)).await?;
     let unlock_key = match (lock::is_sealed(&backup), args.file.as_deref()) {
         (false, _) => String::new(),
@@ -62,9 +72,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         (true, _) => super::unlock::ask_key("The backup is locked. Enter unlock key: ")?,
     };
-    let Args { advertise_addr, listen_addr, data_path_addr, .. } = args;
-    let head = v1::SwarmInitRequest { advertise_addr, listen_addr, data_path_addr, unlock_key, ..Default::default() };
-    let mut parts = vec![Part::Head(head)];
+    let mut parts = vec![Part::Head(v1::SwarmInitRequest { unlock_key, ..head })];
     while !backup.is_empty() {
         parts.push(Part::Data(backup.split_to(backup.len().min(PIECE_BYTES))));
     }
