@@ -64,6 +64,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-shim", &["rcon-types", "rcon-disk", "rcon-oci"]),
     ("rcon-engine", &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-disk", "rcon-image", "rcon-oci", "rcon-cdi"]),
     ("rcon-logdriver", &["rcon-types", "rcon-spawn", "rcon-rules", "rcon-oci", "rcon-image", "rcon-engine"]),
+    ("rcon-repository", &["rcon-types", "rcon-proto", "rcon-image"]),
     ("rcon-netplan", &["rcon-types"]),
     ("rcon-net", &["rcon-types", "rcon-disk", "rcon-clock", "rcon-netplan", "rcon-packet"]),
     ("rcon-helper", &["rcon-types"]),
@@ -189,6 +190,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     (
         "rcon-agent",
         &[
+            "rcon-clock",
+            "rcon-repository",
             "rcon-types",
             "rcon-backup",
             "rcon-spawn",
@@ -263,7 +266,8 @@ const ALONE: &[(&[&str], &[&str])] = &[
     // The proxy makes a self-signed certificate for hosts that await their first order.
     (&["rcgen"], &["rcon-identity", "rcon-image", "rcon-ingress", "rcon-acme"]),
     (&["openraft*", "raft-log"], &["rcon-raft"]),
-    (&["reqwest"], &["rcon-image", "rcon-acme", "rcon-alerts"]),
+    (&["reqwest"], &["rcon-image", "rcon-acme", "rcon-alerts", "rcon-repository"]),
+    (&["rustic_*", "rusty-s3"], &["rcon-repository"]),
     (&["instant-acme"], &["rcon-acme"]),
     (&["zstd"], &["rcon-image"]),
     // The caller's side of `rconctl cp` is packed and unpacked as the caller. The lab reads images without the code under test.

@@ -12,7 +12,8 @@ use rcon_tests::{Cluster, machine_can};
 
 use crate::intruders::{identity_of, on_h2};
 
-const PROTOS: [&str; 8] = [
+const PROTOS: [&str; 9] = [
+    include_str!("../../proto/rcon/v1/repository.proto"),
     include_str!("../../proto/rcon/v1/backups.proto"),
     include_str!("../../proto/rcon/v1/builds.proto"),
     include_str!("../../proto/rcon/v1/forward.proto"),
@@ -24,7 +25,8 @@ const PROTOS: [&str; 8] = [
 ];
 
 /// What a manager may call. A worker may call none of these files' methods.
-const FOR_MANAGERS: [&str; 13] = [
+const FOR_MANAGERS: [&str; 14] = [
+    "NodeData/",
     "Backups/Store",
     "Builds/",
     "Containers/",
@@ -50,6 +52,8 @@ fn methods() -> Vec<String> {
             _ => {}
         }
     }
+    // The manager serves that one, and has a table of its own.
+    methods.retain(|method| !method.starts_with("Repository/"));
     methods
 }
 

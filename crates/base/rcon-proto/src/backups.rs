@@ -8,6 +8,10 @@ use crate::{Bytes, v1};
 pub const INTERVAL_MS: u64 = 12 * 3_600_000;
 /// The largest backup that is stored or restored.
 pub const MAX_BYTES: usize = 1 << 30;
+/// On a node that `swarm restore` keeps paused until it has its data.
+pub const RESTORING_LABEL: &str = "rcon.restoring";
+/// On a node that `swarm restore` promotes at its end.
+pub const FORMER_MANAGER_LABEL: &str = "rcon.former-manager";
 /// How late a scheduled backup may be.
 const GRACE_MS: u64 = 3_600_000;
 const CHUNK_BYTES: usize = 256 << 10;

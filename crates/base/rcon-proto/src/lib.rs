@@ -30,6 +30,7 @@ pub mod reachability;
 mod redacted;
 pub mod relays;
 pub mod replication;
+pub mod repository;
 pub mod routes;
 mod saved_service;
 pub mod secrets;

@@ -80,7 +80,9 @@ pub fn cluster_name<'a>(name: &'a str, options: &'a BTreeMap<String, String>) ->
     options.get("device").filter(|path| local_name(path) == name).map_or(name, String::as_str)
 }
 
-fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
+/// FNV-1a, for hashes that must be the same in all versions.
+#[must_use]
+pub fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 

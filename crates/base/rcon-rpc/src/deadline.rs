@@ -32,7 +32,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Containers/Wait" | "Containers/Stop" | "Containers/Restart" => None,
         "Raft/Append" | "Raft/Vote" | "Raft/TransferLeader" | "Raft/ReadIndex" | "Raft/IdentifyMember" => Some(RAFT),
         "Raft/Snapshot" | "Images/Import" | "Images/Load" => Some(BULK),
-        "Files/Write" | "Files/Commit" => Some(BULK),
+        "Files/Write" | "Files/Commit" | "Swarm/Restore" => Some(BULK),
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
         "Backups/Store" | "Backups/Read" => Some(CONTAINER),
         "Builds/ListCache" | "Builds/PruneCache" => Some(BULK),
@@ -42,18 +42,17 @@ pub fn of(path: &str) -> Option<Duration> {
         "Images/Replicate" | "Images/KeepCopy" | "Images/CreateIndex" | "NodePrune/Volumes" => Some(BULK),
         // They may look an image up and copy it. The write itself has a limit of its own.
         "Services/Create" | "Services/Update" => Some(BULK),
+        // It may create a repository for backups.
+        "Control/UpdateCluster" => Some(CONTAINER),
+        "Repository/List" => Some(RESOLVE),
+        path if path.starts_with("Repository/") => Some(VOLUME),
         "NodePrune/Networks" => Some(CONTAINER),
         // Whoever asks may wait until the node has the blob itself.
         "Blobs/Get" => Some(BULK),
         "Raft/JoinMembership" | "Raft/HandOver" => Some(MEMBERSHIP),
-        "Swarm/Init"
-        | "Swarm/Unlock"
-        | "Swarm/Join"
-        | "Swarm/Leave"
-        | "Swarm/Recover"
-        | "Swarm/Backup"
-        | "Swarm/Restore"
-        | "CertificateAuthority/Join" => Some(MEMBERSHIP),
+        "Swarm/Init" | "Swarm/Unlock" | "Swarm/Join" | "Swarm/Leave" | "Swarm/Recover" | "Swarm/Backup" | "CertificateAuthority/Join" => {
+            Some(MEMBERSHIP)
+        }
         "Control/UpdateNode" | "Control/RemoveNode" | "Control/TransferLeader" | "NodeSession/Leave" => Some(MEMBERSHIP),
         // Registries may be far away; an answer's first byte comes before the first of the image.
         "Images/LogIn" | "Images/ListTags" => Some(MEMBERSHIP),
@@ -66,7 +65,8 @@ pub fn of(path: &str) -> Option<Duration> {
         // Longer than the calls to the manager that these make, whose errors say more.
         "Swarm/ReadCluster" => Some(CONTAINER),
         "NodeVolumes/Create" | "NodeVolumes/ReportInventory" => Some(CONTAINER),
-        "Standby/ReceiveSnapshot" => Some(VOLUME),
+        "Services/ChangeSnapshots" | "Services/RollBackVolume" => Some(BULK),
+        "NodeData/Run" | "Standby/ReceiveSnapshot" => Some(VOLUME),
         path if path.starts_with("Networks/") || path.starts_with("Throughput/") => Some(CONTAINER),
         path if path.starts_with("Containers/") || path.starts_with("Volumes/") || path.starts_with("Files/") => Some(CONTAINER),
         _ => Some(USUAL),

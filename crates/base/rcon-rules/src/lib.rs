@@ -3,6 +3,7 @@
 //! Everything here is pure. Docker's documents and table rows are in `rcon-compat`, so that a change of a document
 //! recompiles neither the manager nor the planner.
 
+pub mod backup;
 pub mod container;
 pub mod dockerignore;
 pub mod filters;

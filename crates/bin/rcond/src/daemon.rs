@@ -15,8 +15,8 @@ use rcon_peers::blobs::BlobsService;
 use rcon_rpc::{
     LocalSocket, Named,
     v1::{
-        alerts_server::AlertsServer, certificates_server::CertificatesServer, control_server::ControlServer, secrets_server::SecretsServer,
-        stacks_server::StacksServer,
+        alerts_server::AlertsServer, certificates_server::CertificatesServer, control_server::ControlServer,
+        repository_server::RepositoryServer, secrets_server::SecretsServer, stacks_server::StacksServer,
     },
 };
 use rcon_types::Failure;
@@ -122,6 +122,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         .add_service(Named::<StacksServer<()>, _>::new(services.clone()))
         .add_service(Named::<SecretsServer<()>, _>::new(services.clone()))
         .add_service(Named::<CertificatesServer<()>, _>::new(services.clone()))
+        .add_service(Named::<RepositoryServer<()>, _>::new(services.clone()))
         .add_service(services);
     let stop = CancellationToken::new();
     let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group };

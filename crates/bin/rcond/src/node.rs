@@ -15,7 +15,7 @@ use rcon_manager::{
     initial_transaction,
 };
 use rcon_membership::{
-    cluster_side::{ClusterSide, Entry, Founded},
+    cluster_side::{Backup, ClusterSide, Entry, Founded},
     recall::RecallService,
     settings::NodeSettings,
 };
@@ -464,15 +464,18 @@ impl ClusterSide for Node {
 
     async fn restore(
         &self,
-        backup: &[u8],
+        backup: Backup,
         unlock_key: Option<UnlockKey>,
         settings: &NodeSettings,
         description: v1::NodeDescription,
     ) -> Result<Arc<Identity>, Failure> {
-        let state = rcon_manager::unpack(backup, unlock_key.as_ref())?;
+        let mut state = rcon_manager::unpack(&backup.bytes, unlock_key.as_ref())?;
         let key = self.store.node_key()?;
         let proven = RequestedKey::from_request(&key.certificate_request()?)?;
         let address = settings.advertised.to_string();
+        if let Some(source) = backup.repository {
+            state = rcon_manager::from_repository(&state, &description, &address, source, std::time::SystemTime::now())?;
+        }
         let restored = rcon_manager::on_new_host(&state, description, &address, &proven, std::time::SystemTime::now())?;
         let mut slot = self.running.lock().await;
         self.end(&mut slot).await;

@@ -20,7 +20,8 @@ pub struct Safeguards {
 
 impl Safeguards {
     pub fn new(cluster: Option<&v1::Cluster>, mut standbys: Vec<v1::ReplicationView>, alerts: v1::AlertStatus, now_ms: u64) -> Self {
-        standbys.retain(|view| !(view.problem.is_empty() && view.notice.is_empty()) && view.phase() != v1::ReplicationPhase::Ended);
+        standbys.retain(|view| view.is_history_cut || !(view.problem.is_empty() && view.notice.is_empty()));
+        standbys.retain(|view| view.phase() != v1::ReplicationPhase::Ended);
         // A list of volumes has a replication once for each of its volumes.
         standbys.sort_by_cached_key(|view| (view.volumes.clone(), view.primary.clone()));
         standbys.dedup_by(|a, b| a.volumes == b.volumes && a.primary == b.primary);

@@ -151,6 +151,7 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         key_generation: 0,
         backups: None,
         backup_status: None,
+        repository: None,
         floating: None,
         ingress: None,
         encrypt_overlays: true,

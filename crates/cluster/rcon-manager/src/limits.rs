@@ -231,6 +231,8 @@ pub const REPLICA_WARM_UP: Duration = Duration::from_secs(5);
 pub const REPLICA_SHARE_DEADLINE: Duration = Duration::from_secs(6);
 /// How often a command checks whether a conversion or a promotion has finished.
 pub const REPLICA_COMMAND_POLL: Duration = Duration::from_millis(100);
+/// How long a rollback waits for the standby to have it.
+pub const ROLLBACK_STANDBY_WAIT: Duration = Duration::from_secs(30);
 /// How long a host that an operator says is off may still count as up.
 pub const HOST_OFF_PATIENCE: Duration = Duration::from_secs(20);
 /// How long such a command waits for a leader.

@@ -4,6 +4,7 @@
 //! reads a clock, a file or randomness. Every decision follows from the state and the time, so a new leader continues exactly where
 //! the last one stopped. What a [`Planner`] remembers only keeps the cost of a plan proportional to the change.
 
+pub mod backups;
 mod batch;
 mod build_nodes;
 mod constraint;

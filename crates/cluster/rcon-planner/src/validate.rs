@@ -31,6 +31,7 @@ const SCHEDULE_FORM: &str = "write MINUTE HOUR DAY MONTH WEEKDAY in UTC, such as
 /// The failure names the flag, says what is wrong and shows the expected form.
 pub fn validate(spec: &v1::ServiceSpec) -> Result<(), Failure> {
     crate::dependencies::validate(spec)?;
+    crate::backups::validate(spec)?;
     if let Some(placement) = spec.task.as_ref().and_then(|task| task.placement.as_ref()) {
         check_list("--constraint", &placement.constraints, MAX_ENTRIES, CONSTRAINT_FORM, |text| Constraint::parse(text).map(drop))?;
         check_list("--placement-pref", &placement.spread, MAX_SPREAD_LEVELS, SPREAD_FORM, |text| {

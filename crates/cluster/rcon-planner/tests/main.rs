@@ -1,5 +1,6 @@
 //! Tests of the planner against the real state machine and model agents, as one program.
 
+mod backup_schedule;
 mod dependencies;
 mod devices;
 mod directories;
@@ -27,4 +28,5 @@ mod volume_binds;
 mod volume_commands;
 mod volume_groups;
 mod volume_identity;
+mod volume_restores;
 mod volumes;

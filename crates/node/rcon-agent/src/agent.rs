@@ -477,7 +477,7 @@ impl Wiring {
         let socket = self.options.run_dir.join("rcond.sock");
         let doctor = DoctorService::new(self.peers.clone(), socket.clone(), self.figures());
         let denials = DenialsService { peers: self.peers.clone(), socket, hostname: self.facts.hostname.clone() };
-        let routes = api::local_routes(operations, self.membership.clone(), self.peers.clone());
+        let routes = api::local_routes(operations, self.membership.clone(), self.peers.clone(), self.options.containers.clone());
         let routes = api::with_node_volumes(routes, &self.options.volumes, &self.peers);
         api::with_monitoring(routes, self.sampler(operations), &self.peers)
             .add_service(DoctorServer::new(doctor))

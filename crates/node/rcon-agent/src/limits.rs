@@ -6,6 +6,14 @@ use std::time::Duration;
 pub const BACKUP_BYTES: usize = rcon_proto::backups::MAX_BYTES;
 /// How long sending a backup to one node may take.
 pub const BACKUP_TRANSFER: Duration = Duration::from_secs(120);
+/// The longest that a data task may take.
+pub(crate) const DATA_TASK: Duration = Duration::from_hours(20);
+/// How much of the end of a dump's standard error its failure quotes.
+pub(crate) const DUMP_ERROR_BYTES: usize = 500;
+/// How long the killed command of a dump is waited for.
+pub(crate) const DUMP_KILL: Duration = Duration::from_secs(5);
+/// Bytes of a container image that may wait between the repository and the store.
+pub(crate) const RESTORE_BUFFER_BYTES: usize = 1 << 20;
 /// The longest error or hint in a task's status.
 pub const STATUS_TEXT_BYTES: usize = 1024;
 /// Containers of tasks that are created, started or removed at the same time.
@@ -62,6 +70,18 @@ pub const SOCKET_POLL: (Duration, Duration) = (Duration::from_millis(5), Duratio
 pub const SLOT_POLL: Duration = Duration::from_millis(50);
 /// The first and the longest pause before such an order is tried again.
 pub(crate) const REPLICA_RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(4));
+/// How often a primary looks whether an hourly snapshot is due.
+pub(crate) const HISTORY_CHECK: Duration = Duration::from_mins(5);
+/// How long the creation of a snapshot waits for the standby to have it.
+pub(crate) const HISTORY_ON_STANDBY: Duration = Duration::from_secs(30);
+/// How long a hand-over sends missing history, while its tasks are stopped.
+pub(crate) const HISTORY_HAND_OVER: Duration = Duration::from_secs(10);
+/// The same in a move, after which no other node has it.
+pub(crate) const HISTORY_MOVE: Duration = Duration::from_mins(5);
+/// The pause before the same entry is sent again.
+pub(crate) const HISTORY_RETRY: Duration = Duration::from_hours(1);
+/// The longest note of an entry that a standby keeps.
+pub(crate) const HISTORY_NOTE_BYTES: usize = 256;
 /// The time between two scrubs of a standby.
 pub(crate) const SCRUB_INTERVAL: Duration = Duration::from_hours(24);
 /// How many scrubs in a row fail before that is reported. The first two lead to the two kinds of repair.

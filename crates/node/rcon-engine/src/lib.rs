@@ -92,7 +92,7 @@ pub use rcon_oci::{
     SHM_SIZE_BYTES, SeccompChoice, Security, SpecError, seccomp::SeccompProfile,
 };
 pub use record::{ContainerRecord, ContainerState, Exit};
-pub use replica::{IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot, replica_support};
+pub use replica::{HistoryEntry, IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot, SnapshotReason, replica_support};
 pub use request::{
     AttachRequest, CreateRequest, Created, ExecRequest, ListFilter, LogQuery, NetworkFiles, NetworkNamespace, StopRequest, WindowSize,
 };

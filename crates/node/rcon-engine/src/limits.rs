@@ -49,6 +49,8 @@ pub const SHIM_DEADLINE: Duration = Duration::from_secs(15);
 pub const FREEZE_DEADLINE: Duration = Duration::from_secs(10);
 /// Between looks whether they have.
 pub const FREEZE_LOOK: Duration = Duration::from_millis(1);
+/// The longest that a backup pauses containers.
+pub(crate) const BACKUP_PAUSE: Duration = Duration::from_secs(120);
 /// How long SIGKILL may take to show.
 pub const KILL_DEADLINE: Duration = Duration::from_secs(15);
 /// How long [`crate::Engine::close`] waits for work in flight.
@@ -90,6 +92,16 @@ pub const BUILD_LAYERS: usize = 128;
 /// How much output of a step is read at a time.
 pub const STEP_OUTPUT_BYTES: usize = 32 << 10;
 
+/// The period of hourly snapshots.
+pub(crate) const HISTORY_INTERVAL_MS: u64 = 3_600_000;
+/// How many snapshots from before deploys are kept, and how many from before rollbacks.
+pub(crate) const HISTORY_OF_CHANGES: usize = 3;
+/// The most manual snapshots of an image.
+pub(crate) const HISTORY_MANUAL: usize = 100;
+/// The most entries that a standby accepts, which is more than all retentions together.
+pub(crate) const HISTORY_ENTRIES: usize = 1024;
+/// The most services whose last deploy an image remembers.
+pub(crate) const HISTORY_SERVICES: usize = 256;
 /// How often the usage of a replica is checked.
 pub(crate) const REPLICA_CHECK: Duration = Duration::from_millis(500);
 /// How often its mounts are checked.

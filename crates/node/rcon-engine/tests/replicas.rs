@@ -1,5 +1,7 @@
 //! Volumes in btrfs images, and their snapshots between two engines.
 
+mod history;
+
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -58,7 +60,9 @@ impl Node {
     }
 
     async fn set_term(&self, index: u64) -> Result<(), EngineError> {
-        self.engine.configure_replica(ID, ReplicaSettings { term: (1, index), size_bytes: SIZE, interval_ms: 1000 }).await
+        self.engine
+            .configure_replica(ID, ReplicaSettings { term: (1, index), size_bytes: SIZE, interval_ms: 1000, ..Default::default() })
+            .await
     }
 
     async fn convert(&self, names: &[&str]) -> Result<(), EngineError> {
@@ -422,7 +426,9 @@ async fn images_grow_as_they_fill_and_stay_allocated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_size_that_exceeds_the_disk_takes_no_space_and_can_be_corrected() {
     let Some(node) = Node::standby().await else { return };
-    let resize = |size_bytes| node.engine.configure_replica(ID, ReplicaSettings { term: (1, 1), size_bytes, interval_ms: 1000 });
+    let resize = |size_bytes| {
+        node.engine.configure_replica(ID, ReplicaSettings { term: (1, 1), size_bytes, interval_ms: 1000, ..Default::default() })
+    };
     resize(2 << 40).await.unwrap();
     eventually("the shortage is reported", || node.info().space_error.is_some()).await;
     assert_eq!(node.path(IMAGE).with_extension("img").metadata().unwrap().len(), SIZE);

@@ -47,6 +47,8 @@ pub struct Notes {
     pub acknowledged: Option<(v1::ReplicaSnapshot, Instant)>,
     /// On a primary: the standby has answered the last request for a lease, by which it learns that the volumes are unchanged.
     pub is_heard: bool,
+    /// On a primary: whether the standby had each entry of the history after the last attempt to send them.
+    pub mirrored: BTreeMap<u32, bool>,
     /// On a standby: the snapshot of the primary's last request for a lease.
     pub confirmed: Option<v1::ReplicaSnapshot>,
 }

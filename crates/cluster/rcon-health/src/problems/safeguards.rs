@@ -26,6 +26,7 @@ pub fn find(cluster: &Cluster) -> Vec<Problem> {
     let heartbeat = failing("The heartbeat URL fails", &found.alerts.heartbeat_error, remedy);
     let troubled = found.standbys.iter().filter(|view| !view.problem.is_empty()).map(|view| standby(view, &down));
     let notices = found.standbys.iter().filter(|view| !view.notice.is_empty()).map(failed_over);
+    let notices = notices.chain(found.standbys.iter().filter(|view| view.is_history_cut).map(history_cut));
     troubled.chain(notices).chain(backup(found)).chain(alert).chain(heartbeat).collect()
 }
 
@@ -35,10 +36,17 @@ fn failed_over(view: &v1::ReplicationView) -> Problem {
     Problem::new(Kind::Standby, Warning, title, &view.notice, &view.notice_remedy)
 }
 
+fn history_cut(view: &v1::ReplicationView) -> Problem {
+    let title = format!("Volume {} on {} has no room for its snapshots", view.volumes.first().map_or("", String::as_str), view.primary);
+    let remedy = "Raise its `size`, lower its `snapshots`, or remove some with `rconctl volume snapshot rm`.";
+    Problem::new(Kind::Standby, Warning, title, "In the last day, the oldest were deleted early, or one was not taken.", remedy)
+}
+
 fn standby(view: &v1::ReplicationView, down: &HashSet<&str>) -> Problem {
     let (volume, primary) = (view.volumes.first().map_or("", String::as_str), view.primary.as_str());
     let (severity, condition) = match view.phase() {
         phase if phase != v1::ReplicationPhase::Active || down.contains(primary) => (Error, "is unavailable"),
+        _ if view.settings.unwrap_or_default().without_standby => (Warning, "has a problem with its image"),
         _ if view.standby.is_empty() => (Warning, "has no standby"),
         _ if down.contains(view.standby.as_str()) => (Warning, "has lost its standby"),
         _ if view.incomplete => (Warning, "has an incomplete standby"),

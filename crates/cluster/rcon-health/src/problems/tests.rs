@@ -476,6 +476,14 @@ fn a_task_that_waits_for_the_data_of_a_lost_host_is_part_of_its_problem() {
 }
 
 #[test]
+fn snapshots_that_have_given_way_are_a_warning() {
+    let view =
+        v1::ReplicationView { volumes: vec!["data".to_owned()], primary: "h2".to_owned(), is_history_cut: true, ..Default::default() };
+    let cluster = Cluster { safeguards: Safeguards::new(None, vec![view], Default::default(), NOW_MS), ..healthy() };
+    expect(&cluster, &Reports::default(), &[("Volume data on h2 has no room for its snapshots", "Raise its `size`")]);
+}
+
+#[test]
 fn an_automatic_failover_is_a_warning_of_its_own() {
     let (volumes, notice, notice_remedy) = (vec!["data".to_owned()], "lost".to_owned(), "--rearm".to_owned());
     let view = v1::ReplicationView { volumes, primary: "h2".to_owned(), notice, notice_remedy, ..Default::default() };

@@ -141,6 +141,10 @@ pub const REPLICATE_VOLUME: Rule = rule("Services", "ReplicateVolume", ADMINISTR
 pub const PROMOTE_VOLUME: Rule = rule("Services", "PromoteVolume", ADMINISTRATORS);
 /// The same for all volumes of a node, whose writers on shared storage then count as stopped.
 pub const PROMOTE_NODE_VOLUMES: Rule = rule("Services", "PromoteNodeVolumes", ADMINISTRATORS);
+/// Lists, takes or removes the snapshots of a volume.
+pub const CHANGE_SNAPSHOTS: Rule = rule("Services", "ChangeSnapshots", ADMINISTRATORS);
+/// Replaces a volume's files with a snapshot.
+pub const ROLL_BACK_VOLUME: Rule = rule("Services", "RollBackVolume", ADMINISTRATORS);
 /// Lets the slots of a volume start on an empty one.
 pub const FORGET_VOLUME: Rule = rule("Services", "ForgetVolume", ADMINISTRATORS);
 /// Stops the slots of a volume that is to be moved.
@@ -181,6 +185,14 @@ pub const GET_ALERTS: Rule = rule("Alerts", "Get", ADMINISTRATORS);
 pub const UPDATE_ALERTS: Rule = rule("Alerts", "Update", ADMINISTRATORS);
 /// Has the leader post a test message.
 pub const TEST_ALERT: Rule = rule("Alerts", "Test", ADMINISTRATORS);
+/// Has the leader make off-site backups.
+pub const BACK_UP: Rule = rule("Repository", "BackUp", ADMINISTRATORS);
+/// Lists them.
+pub const LIST_BACKUPS: Rule = rule("Repository", "List", ADMINISTRATORS);
+/// Has the leader check their repository.
+pub const CHECK_REPOSITORY: Rule = rule("Repository", "Check", ADMINISTRATORS);
+/// Restores volumes from it.
+pub const RESTORE_VOLUMES: Rule = rule("Repository", "Restore", ADMINISTRATORS);
 /// A node's beats and assignments.
 pub const SESSION: Rule = rule("NodeSession", "Session", MEMBERS);
 /// Leases an endpoint for the calling node.
@@ -270,6 +282,8 @@ pub const TABLE: &[Rule] = &[
     REPLICATE_VOLUME,
     PROMOTE_VOLUME,
     PROMOTE_NODE_VOLUMES,
+    CHANGE_SNAPSHOTS,
+    ROLL_BACK_VOLUME,
     FORGET_VOLUME,
     BEGIN_VOLUME_MOVE,
     END_VOLUME_MOVE,
@@ -290,6 +304,10 @@ pub const TABLE: &[Rule] = &[
     GET_ALERTS,
     UPDATE_ALERTS,
     TEST_ALERT,
+    BACK_UP,
+    LIST_BACKUPS,
+    CHECK_REPOSITORY,
+    RESTORE_VOLUMES,
     SESSION,
     ATTACH,
     DETACH,

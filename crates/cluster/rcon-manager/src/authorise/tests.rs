@@ -50,6 +50,8 @@ const EXPECTED: &str = "
     Services.ReplicateVolume        x x - - - - - - - -
     Services.PromoteVolume          x x - - - - - - - -
     Services.PromoteNodeVolumes     x x - - - - - - - -
+    Services.ChangeSnapshots        x x - - - - - - - -
+    Services.RollBackVolume         x x - - - - - - - -
     Services.ForgetVolume           x x - - - - - - - -
     Services.BeginVolumeMove        x x - - - - - - - -
     Services.EndVolumeMove          x x - - - - - - - -
@@ -70,6 +72,10 @@ const EXPECTED: &str = "
     Alerts.Get                      x x - - - - - - - -
     Alerts.Update                   x x - - - - - - - -
     Alerts.Test                     x x - - - - - - - -
+    Repository.BackUp               x x - - - - - - - -
+    Repository.List                 x x - - - - - - - -
+    Repository.Check                x x - - - - - - - -
+    Repository.Restore              x x - - - - - - - -
     NodeSession.Session             - x x x - - - - - -
     NodeSession.Attach              - x x x - - - - - -
     NodeSession.Detach              - x x x - - - - - -
@@ -180,7 +186,7 @@ fn each_cell_of_the_table_is_as_it_must_be() {
 fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../proto/rcon/v1");
     let mut declared = BTreeSet::new();
-    for file in ["control", "services", "stacks", "secrets", "certificates", "alerts", "session", "ca", "raft"] {
+    for file in ["control", "services", "stacks", "secrets", "certificates", "alerts", "repository", "session", "ca", "raft"] {
         let text = std::fs::read_to_string(directory.join(format!("{file}.proto"))).unwrap();
         let mut service = "";
         for line in text.lines().map(str::trim) {
@@ -191,6 +197,8 @@ fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
             }
         }
     }
+    // The agent serves that one.
+    declared.retain(|(service, _)| service != "NodeData");
     let listed: BTreeSet<(String, String)> = TABLE.iter().map(|rule| (rule.service.to_owned(), rule.method.to_owned())).collect();
     assert_eq!(listed.len(), TABLE.len(), "a procedure is listed twice");
     assert_eq!(listed, declared);

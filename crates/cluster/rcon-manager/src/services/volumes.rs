@@ -60,7 +60,7 @@ pub(super) async fn end_move(shared: &Shared, request: v1::EndVolumeMoveRequest)
 }
 
 /// A path may be written with needless slashes.
-fn stored_name(volume: &str) -> String {
+pub(crate) fn stored_name(volume: &str) -> String {
     tracked_path(volume).unwrap_or_else(|| volume.to_owned())
 }
 

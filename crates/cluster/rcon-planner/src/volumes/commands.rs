@@ -318,7 +318,7 @@ pub(super) fn check_ready(state: &State, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn current_copies<'a>(state: &'a State, name: &str) -> impl Iterator<Item = &'a v1::VolumeCopy> + use<'a> {
+pub(crate) fn current_copies<'a>(state: &'a State, name: &str) -> impl Iterator<Item = &'a v1::VolumeCopy> + use<'a> {
     state.volume_copies(name).map(|(_, copy)| copy).filter(|copy| copy.is_current())
 }
 
@@ -388,7 +388,7 @@ fn unrecorded_node(state: &State, name: &str, from: &str) -> Option<NodeId> {
 }
 
 /// Whether a local copy is missing, or its node is down or removed.
-pub(super) fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
+pub(crate) fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
     !copy.external && (state.is_copy_missing(copy) || copy.node().is_some_and(|node| state.node(node).is_none() || is_down(state, node)))
 }
 

@@ -43,7 +43,7 @@ fn slots(state: &State, name: &str, node: NodeId) -> Vec<String> {
     if present.is_empty() { removed } else { present }.into_iter().map(v1::VolumeClaim::slot_name).collect()
 }
 
-fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
+pub(crate) fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
     match CopyState::of(copy) {
         CopyState::Obsolete => OBSOLETE.to_owned(),
         CopyState::Incoming => UNFINISHED_MOVE.to_owned(),
@@ -85,6 +85,6 @@ pub(super) fn node_list<'a>(state: &State, volume: &str, nodes: impl IntoIterato
     }
 }
 
-pub(super) fn hostname(state: &State, node: NodeId) -> Option<&str> {
+pub(crate) fn hostname(state: &State, node: NodeId) -> Option<&str> {
     Some(&state.node(node)?.description.as_ref()?.hostname)
 }

@@ -23,7 +23,7 @@ pub(super) fn check_claim(state: &State, claim: &v1::VolumeClaim, claimed: NodeI
 }
 
 /// The node whose copy has replaced the claimed one. The slots that shared a copy got the next one together, whether or not each has run.
-pub(super) fn replacement(state: &State, name: &str, claimed: NodeId) -> Option<NodeId> {
+pub(crate) fn replacement(state: &State, name: &str, claimed: NodeId) -> Option<NodeId> {
     state.claims_on(name, Some(claimed)).find_map(|claim| later_node(state, claim))
 }
 

@@ -17,7 +17,7 @@ const SLOT_PLACEHOLDER: &str = "{{.Task.Slot}}";
 
 /// One volume of a slot, however often it is mounted.
 #[derive(Debug, Clone, Default)]
-pub(super) struct SlotVolume {
+pub(crate) struct SlotVolume {
     pub name: String,
     /// The source of the mount, if `name` differs from node to node. Otherwise empty.
     pub pattern: String,
@@ -28,7 +28,7 @@ pub(super) struct SlotVolume {
     pub is_bind: bool,
     /// The mount says that the volume is not missing when its files are gone.
     pub may_be_empty: bool,
-    /// The standby that the mount asks for.
+    /// The image that the mount asks for, with or without a standby.
     pub standby: Option<v1::ReplicationSettings>,
     /// As the mount names it.
     pub source: String,
@@ -82,7 +82,7 @@ fn has_anonymous_claims(state: &State, template: &v1::Template) -> bool {
 ///
 /// A name that differs from task to task is left out, as no later task can want its data. So is one that a node would refuse, and a
 /// bound directory that any node can provide.
-pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: Option<NodeId>) -> Vec<SlotVolume> {
+pub(crate) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: Option<NodeId>) -> Vec<SlotVolume> {
     let mut volumes = specified(state, template, slot, node);
     volumes.extend(state.anonymous_claims(template, slot).map(|claim| SlotVolume::anonymous(&claim.name, &claim.target)));
     volumes
@@ -140,7 +140,7 @@ fn tracks_bind(state: &State, name: &str) -> bool {
 }
 
 /// The volumes of a task that has a node.
-pub(super) fn of_task(state: &State, task: &v1::Task) -> Vec<SlotVolume> {
+pub(crate) fn of_task(state: &State, task: &v1::Task) -> Vec<SlotVolume> {
     let mut volumes = state.template_of(task).map(|template| specified(state, template, task.slot, task.node())).unwrap_or_default();
     let assigned = task.volumes.iter().filter(|volume| !volume.target.is_empty()).map(|volume| (&volume.name, &volume.target));
     let anonymous = assigned.chain(task.changed_volumes().map(|volume| (&volume.name, &volume.target)));

@@ -190,7 +190,7 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
 
 /// A copy, and the local copies on its node that cannot be parted from it because a slot and its sidecars use both. It is the
 /// first.
-pub(super) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
+pub(crate) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
     let (mut copies, mut visited, primaries) = (vec![copy], 0, Primaries::new(state));
     while let Some(copy) = copies.get(visited).copied() {
         let slots = state.claims_on(&copy.name, Some(node)).flat_map(|claim| primaries.slots_beside(&claim.service, claim.slot));
@@ -321,7 +321,7 @@ fn lacking_volume(state: &State, slot: &v1::VolumeClaim, node: NodeId) -> Option
 }
 
 /// The current template of a claim's service, if it still mounts the volume.
-pub(super) fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
+pub(crate) fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
     let mounts_it =
         |template: &&v1::Template| mounts::of_slot(state, template, claim.slot, claim.node()).iter().any(|used| used.name == claim.name);
     mounts::current_template(state, &claim.service).filter(mounts_it)

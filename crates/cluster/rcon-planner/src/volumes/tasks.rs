@@ -127,7 +127,7 @@ pub(super) fn holds(state: &State, task: &v1::Task, volume: &SlotVolume) -> bool
     task.node().is_some_and(|node| volume.is_local_on(state, node) && !(is_down(state, node) && is_superseded(state, task, volume)))
 }
 
-pub(super) fn is_down(state: &State, node: NodeId) -> bool {
+pub(crate) fn is_down(state: &State, node: NodeId) -> bool {
     state.node(node).is_some_and(|node| node.state() == NodeState::Down)
 }
 

@@ -42,13 +42,13 @@ pub use standby::StandbyService;
 use self::forwarding::Forwarding;
 
 /// The services of the local socket.
-pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
+pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers, node: NodeContainersService) -> Routes {
     let Operations { containers, images, builds, volumes, networks, system } = operations.clone();
     Routes::new(SystemServer::new(system::SystemService(system.clone())))
         .add_service(BackupsServer::new(backups::BackupsService(system.backups.clone())))
         .add_service(Forwarding::new(DiskUsageServer::new(system::SystemService(system)), &peers))
         .add_service(Forwarding::new(NodePruneServer::new(node_prune::NodePruneService(operations.clone())), &peers))
-        .add_service(SwarmServer::new(swarm::SwarmService::new(membership, volumes.clone())))
+        .add_service(SwarmServer::new(swarm::SwarmService::new(membership, volumes.clone(), node)))
         .add_service(Forwarding::new(ImagesServer::new(images::ImagesService(images)), &peers))
         .add_service(Forwarding::new(BuildsServer::new(builds::BuildsService(builds)), &peers))
         .add_service(VolumesServer::new(volumes::VolumesService(volumes)))

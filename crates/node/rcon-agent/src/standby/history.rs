@@ -71,7 +71,10 @@ pub(crate) async fn run_snapshot_task(engine: &Engine, orders: &ReplicaOrders, t
         None => {}
     }
     let snapshots = engine.replica(id).unwrap_or_default().history.iter().map(history_entry).collect();
-    Ok(v1::DataOutcome { snapshots, ..Default::default() })
+    let (volumes, mut users) = (engine.replica(id).unwrap_or_default().volumes, engine.list(rcon_engine::ListFilter::Running));
+    users.retain(|user| user.id.task().is_none() && user.mounts.iter().filter_map(|at| at.volume()).any(|name| volumes.contains(name)));
+    let standalone_users = users.iter().map(|user| user.name.to_string()).collect();
+    Ok(v1::DataOutcome { snapshots, standalone_users, ..Default::default() })
 }
 
 /// Waits for the sender's attempt, while the standby keeps up.

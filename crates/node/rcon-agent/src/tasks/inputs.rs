@@ -66,7 +66,7 @@ pub struct Observed {
     pub certificate_stored: Option<Result<(), Failure>>,
     /// A final status that the container does not show: preparing or starting has failed, or the container was removed after its exit.
     pub outcome: Option<TaskStatus>,
-    /// Why its image may be outdated, if this process has prepared it.
+    /// Why its image may be outdated, or its volumes lack the snapshot of a deploy, if this process has found that.
     pub image_warning: Option<Failure>,
     /// The name of a container that has to end before this one may start ([`Footprint::rival`](super::Footprint::rival)).
     pub rival: Option<String>,

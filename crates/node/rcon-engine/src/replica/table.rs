@@ -11,7 +11,7 @@ use std::{
 use rcon_types::MutexExt;
 use tokio::sync::{OwnedMutexGuard, watch};
 
-use super::{image::Image, state::ReplicaInfo};
+use super::{history::Activity, image::Image, state::ReplicaInfo};
 use crate::{error::EngineError, unrecorded::names};
 
 pub(crate) struct Replicas {
@@ -25,6 +25,7 @@ pub(crate) struct Replica {
     pub(crate) id: u64,
     pub(crate) image: Image,
     pub(crate) info: Mutex<ReplicaInfo>,
+    pub(crate) history: Activity,
     /// The last increment was abandoned for its length.
     pub(super) needs_full_send: AtomicBool,
     /// A full snapshot has been tried as a repair, and no scrub has succeeded since.
@@ -102,6 +103,7 @@ impl Replica {
             id,
             image,
             info: Mutex::default(),
+            history: Activity::default(),
             needs_full_send: AtomicBool::new(false),
             has_tried_repair: AtomicBool::new(false),
             is_unreadable: AtomicBool::new(false),

@@ -102,6 +102,10 @@ impl Marks {
         self.dir.join(REPLICA).exists() && !is_mounted(&self.dir.join("_data"))
     }
 
+    pub(crate) fn must_keep_files(&self) -> bool {
+        self.had_files() && !self.dir.join(MAY_BE_EMPTY).exists()
+    }
+
     pub(crate) fn had_files(&self) -> bool {
         self.dir.join(HAD_FILES).exists()
     }

@@ -56,8 +56,12 @@ impl Volumes {
         }
         let answer = self.services.needed(&names).await;
         let (mut unneeded, mut warnings) = (BTreeMap::new(), Vec::new());
+        let with_history: BTreeSet<VolumeName> =
+            self.engine.replicas().into_values().flat_map(|image| image.history).flat_map(|entry| entry.volumes).collect();
         for record in candidates {
-            match reason_to_keep(&record, &answer, &self.last_services(record.name.as_str(), &answer).await) {
+            let reason = reason_to_keep(&record, &answer, &self.last_services(record.name.as_str(), &answer).await);
+            let has_history = with_history.contains(&record.name);
+            match reason.or_else(|| has_history.then(|| "it has snapshots, which `rconctl volume rm` deletes with it".to_owned())) {
                 Some(reason) => warnings.push(format!("kept volume `{}`: {reason}", name_of(&record))),
                 None => unneeded.extend([(record.name, record.created_ms)]),
             }

@@ -12,6 +12,7 @@ mod join_token;
 mod leave;
 pub mod provision;
 mod recover;
+mod repository_file;
 mod restore;
 mod rotate_keys;
 mod unlock;

@@ -1,7 +1,7 @@
 //! `rconctl volume`: volumes of this host and, on a manager, of the cluster.
 
 mod adopt;
-mod backup;
+pub mod backup;
 mod clone;
 mod create;
 mod csi;
@@ -16,7 +16,7 @@ mod promote_node;
 mod prune;
 mod relocate;
 mod replicate;
-mod restore;
+pub mod restore;
 mod rm;
 mod snapshot;
 pub mod standby;
