@@ -180,9 +180,9 @@ pub(crate) fn scrub(directory: &File, start: u64, end: u64) -> io::Result<Option
     }
 }
 
-/// Grows a file system to the size of its device.
-pub(crate) fn fill_device(path: &Path) -> io::Result<()> {
-    call(&File::open(path)?, RESIZE, &mut Arguments { fd: 0, name: filled(OsStr::new("max")) })
+/// Gives a file system a size in bytes, or with `max` that of its device.
+pub(crate) fn resize(path: &Path, size: &str) -> io::Result<()> {
+    call(&File::open(path)?, RESIZE, &mut Arguments { fd: 0, name: filled(OsStr::new(size)) })
 }
 
 /// Syncs a file system, and has the kernel begin to free the space of removed subvolumes.

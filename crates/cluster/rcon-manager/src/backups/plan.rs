@@ -49,8 +49,10 @@ fn is_outdated(state: &State, status: &v1::BackupStatus) -> bool {
     (status.error.is_empty() && copies < wanted_copies(state)) || status.fingerprint != fingerprint(state)
 }
 
+/// After a restore or a recovery, a node's state is that of the past until it has reported to the new manager.
 fn ready(state: &State) -> impl Iterator<Item = (NodeId, &v1::Node)> {
-    state.nodes().filter(|(_, node)| node.state() == v1::NodeState::Ready)
+    let is_current = move |id| state.epoch() == 1 || state.volume_inventory(id).is_some_and(|inventory| inventory.epoch == state.epoch());
+    state.nodes().filter(move |(id, node)| node.state() == v1::NodeState::Ready && is_current(*id))
 }
 
 fn wanted_copies(state: &State) -> usize {
@@ -92,7 +94,7 @@ fn fingerprint(state: &State) -> Bytes {
 /// The nodes to try, with their hostnames: the leader, other managers, then workers, those behind NAT last. Ties go by hostname, so that
 /// an operator who has lost the managers knows where to look.
 pub fn candidates(state: &State, leader: NodeId) -> Vec<(NodeId, String)> {
-    let nodes = state.nodes().filter(|(id, node)| *id == leader || node.state() == v1::NodeState::Ready);
+    let nodes = ready(state).filter(|(id, _)| *id != leader).chain(state.node(leader).map(|node| (leader, node)));
     let ranked = nodes.filter_map(|(id, node)| {
         let described = node.description.as_ref()?;
         Some(((id != leader, node.manager.is_none(), described.behind_nat), &described.hostname, id))

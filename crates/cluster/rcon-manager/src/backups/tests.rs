@@ -110,3 +110,21 @@ fn a_new_registry_login_makes_a_backup_due() {
     })]);
     assert_eq!(due_soon(&fixture, START), Some(Reason::Change));
 }
+
+#[test]
+fn after_a_recovery_a_node_is_owed_a_backup_only_once_it_has_reported() {
+    let (mut fixture, nodes) = four_nodes();
+    let report = |fixture: &mut Fixture, node: NodeId| {
+        let update = v1::UpdateVolumeInventory { node_id: convert::id_bytes(node), is_last: true, ..Default::default() };
+        fixture.apply(vec![v1::op::Op::UpdateVolumeInventory(update)]);
+    };
+    report(&mut fixture, nodes[3]);
+    fixture.state = crate::recovery::alone(&fixture.state, nodes[0], "192.168.0.1:2377", crate::fixture::now()).unwrap();
+    report(&mut fixture, nodes[0]);
+    assert_eq!(plan::candidates(&fixture.state, nodes[0]).len(), 1);
+    assert_eq!(record(&mut fixture, &nodes[..1], START).error, "");
+    assert_eq!(due_soon(&fixture, START), None);
+    report(&mut fixture, nodes[1]);
+    assert_eq!(due_soon(&fixture, START), Some(Reason::Change));
+    assert!(record(&mut fixture, &nodes[..1], START).error.contains("1 of 2"));
+}

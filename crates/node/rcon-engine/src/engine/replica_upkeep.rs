@@ -1,4 +1,4 @@
-//! Keeps each replica mounted and gives it space, with or without a cluster.
+//! Keeps each replica mounted and gives it the space that it needs, with or without a cluster.
 
 use std::{
     io,
@@ -15,9 +15,9 @@ use crate::{
         replicas::{on, sweep},
     },
     error::EngineError,
-    limits::{REPLICA_BROKEN, REPLICA_CHECK, REPLICA_MOUNT_CHECK, REPLICA_REMOUNT_WAIT},
+    limits::{REPLICA_BROKEN, REPLICA_CHECK, REPLICA_MOUNT_CHECK, REPLICA_REMOUNT_WAIT, REPLICA_STALL, REPLICA_STEP_BYTES},
     overlay::release,
-    replica::{Contents, Replica, is_mounted},
+    replica::{Contents, Replica, await_cleaner, is_mounted, without_lock},
 };
 
 impl Inner {
@@ -37,6 +37,7 @@ impl Inner {
 
     /// Looks after a replica for as long as it exists. The engine must know by then which containers run.
     pub(super) fn keep_replica(self: &Arc<Self>, replica: Arc<Replica>) {
+        self.tasks.spawn(rcon_spawn::boxed(self.clone().reclaim_space(replica.clone())));
         let inner = self.clone();
         self.tasks.spawn(rcon_spawn::boxed(async move {
             let mut checked = Instant::now();
@@ -67,9 +68,36 @@ impl Inner {
         }
     }
 
+    /// Deletes history and shrinks the image. Both are slow, so growth does not wait for them.
+    async fn reclaim_space(self: Arc<Self>, replica: Arc<Replica>) {
+        let (mut due, mut was_oversized) = (Instant::now(), false);
+        while self.stopping.run_until_cancelled(sleep(REPLICA_CHECK)).await.is_some() && self.volumes.replicas.contains(&replica) {
+            // An image that fails is reported by the other checks.
+            let _ = self.stopping.run_until_cancelled(self.cut_history(&replica)).await;
+            if Instant::now() >= due && !self.host_stopping.is_cancelled() {
+                let checked = without_lock(&replica, move |replica| shrink_if_oversized(replica, was_oversized)).await;
+                let checked = checked.inspect_err(|error| warn!(error = %error.failure(), "an image keeps unused disk space"));
+                due = Instant::now() + if checked.is_ok() { REPLICA_MOUNT_CHECK } else { REPLICA_STALL };
+                was_oversized = checked.unwrap_or(false);
+            }
+        }
+    }
+
+    /// Deletes the oldest entries until there is room. Before each, btrfs frees what was deleted, unless the image is full.
+    async fn cut_history(self: &Arc<Self>, replica: &Arc<Replica>) -> Result<(), EngineError> {
+        let mut may_cut = false;
+        while !replica.info().history.is_empty() && without_lock(replica, |replica| replica.image.grow_or_must_cut_history()).await? {
+            if may_cut {
+                self.change_history(replica.id, Contents::drop_oldest_history).await?;
+            }
+            let is_full = without_lock(replica, |replica| replica.image.space()).await?.must_drop_snapshots();
+            may_cut = await_cleaner(replica, if is_full { REPLICA_CHECK } else { REPLICA_MOUNT_CHECK }).await? || is_full;
+        }
+        Ok(())
+    }
+
     async fn check_space(&self, replica: &Arc<Replica>) {
-        let measured = replica.clone();
-        let must_prune = blocking(move || {
+        let must_prune = without_lock(replica, |measured| {
             let has_failed = measured.image.has_failed();
             measured.info.locked().is_read_only |= has_failed;
             let grown = measured.image.grow(measured.info().settings.unwrap_or_default().size_bytes, 0);
@@ -77,7 +105,8 @@ impl Inner {
             let mut info = measured.info.locked();
             (info.size_bytes, info.used_bytes) = (space.size, space.used);
             record(&mut info.space_error, &grown);
-            Ok(grown.is_err() && space.must_drop_snapshots() && !info.volumes.is_empty() && !info.sealed && !info.snapshots.is_empty())
+            let is_full = grown.is_err() && space.must_drop_snapshots() && info.history.is_empty();
+            Ok(is_full && !info.volumes.is_empty() && !info.sealed && !info.snapshots.is_empty())
         });
         if must_prune.await.unwrap_or(false)
             && let Ok(contents) = self.open_replica(replica.id).await
@@ -135,6 +164,17 @@ impl Inner {
         record(&mut contents.replica.info.locked().mount_error, &mounted);
         mounted.is_ok()
     }
+}
+
+/// Whether an image is larger than it needs to be. It shrinks if that was so at the last check too, and no operation is in progress.
+fn shrink_if_oversized(replica: &Replica, was_oversized: bool) -> Result<bool, EngineError> {
+    let info = replica.info();
+    let is_grown = |least: &u64| info.size_bytes >= least + REPLICA_STEP_BYTES && info.mount_error.is_none() && !info.is_damaged;
+    let Some(least) = info.settings.map(|settings| settings.size_bytes).filter(is_grown) else { return Ok(false) };
+    // Freed space counts only after a commit.
+    let is_oversized = replica.image.sync().and_then(|()| replica.image.space()).is_ok_and(|space| space.shrunk_size(least) < space.size);
+    let lock = replica.try_lock().filter(|_| is_oversized && was_oversized && replica.history.filling.locked().is_empty());
+    if lock.is_some() { replica.image.shrink(least).map(|()| true) } else { Ok(is_oversized) }
 }
 
 fn is_corruption(error: &EngineError) -> bool {

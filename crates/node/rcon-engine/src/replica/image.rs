@@ -18,7 +18,7 @@ use super::{
     loop_device::LoopDevice,
     programs,
     scrub::{DAMAGED, SCRUBBED},
-    space::Space,
+    space::{Space, round_up},
     zeros::write_zeros,
 };
 use crate::{
@@ -26,6 +26,7 @@ use crate::{
     error::EngineError,
     limits::{REPLICA_GROWTH_ZEROING, REPLICA_STEP_BYTES, REPLICA_ZEROING},
     overlay::release,
+    volume::size_of,
 };
 
 /// Discards would punch holes into the file. Without `ssd`, btrfs delays concurrent syncs to batch them.
@@ -40,7 +41,7 @@ pub(crate) struct Image {
     pub(crate) file: PathBuf,
     pub(super) mount_point: PathBuf,
     directory: PathBuf,
-    /// Also held while the image grows.
+    /// Also held while the image grows or shrinks.
     mounted: Mutex<Option<Mounted>>,
 }
 
@@ -64,9 +65,9 @@ impl Image {
                 return Ok(());
             }
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-            let (bytes, spare) = (Space::default().desired_size(least_bytes, 0), space_of(&self.directory)?.spare());
-            if bytes > spare {
-                return Err(shortage(bytes - spare));
+            let (bytes, host) = (round_up(least_bytes), space_of(&self.directory)?);
+            if bytes > host.spare(true) {
+                return Err(shortage(host, bytes, true));
             }
             self.remove_verdict()?;
             Replace::file(&self.file).temporary(new.clone()).write_with(&mut |file| {
@@ -146,8 +147,8 @@ impl Image {
             let file = File::options().write(true).open(&self.file)?;
             let (length, space) = (file.metadata()?.len(), self.measure(mounted)?);
             preallocate(&file, length)?;
-            let desired = space.desired_size(least_bytes, incoming_bytes);
-            let limit = length + space_of(&self.directory)?.spare();
+            let (desired, host) = (space.desired_size(least_bytes, incoming_bytes), space_of(&self.directory)?);
+            let limit = round_up(least_bytes).clamp(length + host.spare(false), length + host.spare(true));
             let possible = space.attainable_size(least_bytes, incoming_bytes, limit).max(length);
             if possible > space.size {
                 extend(&file, possible)?;
@@ -156,11 +157,51 @@ impl Image {
                 let has_time = || begun.elapsed() < REPLICA_GROWTH_ZEROING && self.measure(mounted).is_ok_and(|now| now.used <= most_used);
                 write_zeros(&file, length..possible, has_time);
                 mounted.device.resize()?;
-                btrfs::fill_device(&self.mount_point)?;
+                btrfs::resize(&self.mount_point, "max")?;
                 tracing::info!(image = %self.file.display(), bytes = possible, "grew the image of a replicated volume");
             }
-            if limit < desired { Err(shortage(desired - limit)) } else { Ok(()) }
+            if limit < desired { Err(shortage(host, desired - length, desired <= round_up(least_bytes))) } else { Ok(()) }
         })
+    }
+
+    /// Grows a standby towards the size of its primary, but not so far that it would shrink again.
+    pub(crate) fn follow(&self, primary_bytes: u64) -> Result<(), EngineError> {
+        let (space, spare) = (self.space()?, space_of(&self.directory).map_or(0, |host| host.spare(false)));
+        self.grow(primary_bytes.min(space.used / 2 * 5).min(space.size + spare), 0)
+    }
+
+    /// Takes one step towards [`Space::shrunk_size`]. After a crash in it, [`Self::grow`] fits the file system to the file.
+    pub(crate) fn shrink(&self, least_bytes: u64) -> Result<(), EngineError> {
+        self.with_mount("shrink the image", |mounted| {
+            let space = self.measure(mounted)?;
+            if space.size_for_chunks() > space.shrunk_size(least_bytes) {
+                // Moves the data of one sparse chunk into the others.
+                let run = programs::command("btrfs")?.args(["balance", "start", "-dusage=50,limit=1"]).arg(&self.mount_point).output()?;
+                programs::outcome(run.status, &run.stderr)?;
+            }
+            let space = self.measure(mounted)?;
+            let bytes = space.shrunk_size(least_bytes).max(space.size_for_chunks());
+            if bytes < space.size {
+                btrfs::resize(&self.mount_point, &bytes.to_string()).and_then(|()| btrfs::sync(&self.mount_point))?;
+                File::options().write(true).open(&self.file)?.set_len(bytes)?;
+                tracing::info!(image = %self.file.display(), bytes, "shrank the image of a replicated volume");
+            }
+            mounted.device.resize()
+        })
+    }
+
+    /// Whether history has to go. If the volumes' own files fill the image, it grows instead. A standby with room leaves it to its primary.
+    pub(crate) fn grow_or_must_cut_history(&self) -> Result<bool, EngineError> {
+        let (space, live) = (self.space()?, self.mount_point.join("live"));
+        let can_grow = space_of(&self.directory).is_ok_and(|host| host.spare(false) > 0);
+        if can_grow && space.is_crowded(true) && space.is_outgrown_by(size_of(&live)) {
+            return Ok(self.grow(0, REPLICA_STEP_BYTES).is_err() && self.space()?.is_crowded(false));
+        }
+        Ok(space.is_crowded(can_grow) && (live.exists() || !can_grow))
+    }
+
+    pub(crate) fn sync(&self) -> Result<(), EngineError> {
+        btrfs::sync(&self.mount_point).map_err(EngineError::io("sync", &self.mount_point))
     }
 
     /// Grows it if that is due. A failure counts only if the space that it has is not `enough`.
@@ -180,8 +221,9 @@ impl Image {
         let used = ["data/bytes_may_use", "data/bytes_reserved"].into_iter().filter_map(read).fold(used, u64::saturating_add);
         // btrfs needs its global reserve, and about as much for a transaction.
         let taken = ["data/disk_total", "system/disk_total", "metadata/disk_used", "global_rsv_size", "global_rsv_size"];
-        let lacks_metadata = taken.into_iter().filter_map(read).fold(REPLICA_STEP_BYTES, u64::saturating_add) > size;
-        Ok(Space { size, used: used.min(size), lacks_metadata })
+        let allocated = taken.into_iter().filter_map(read).fold(REPLICA_STEP_BYTES, u64::saturating_add);
+        let has_history = fs::read_dir(self.mount_point.join("history")).is_ok_and(|mut entries| entries.next().is_some());
+        Ok(Space { size, used: used.min(size), allocated, has_history })
     }
 }
 
@@ -223,9 +265,10 @@ fn extend(file: &File, bytes: u64) -> io::Result<()> {
 fn space_of(path: &Path) -> io::Result<Space> {
     let found = statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-    Ok(Space { size: bytes(found.f_blocks), used: bytes(found.f_blocks.saturating_sub(found.f_bavail)), lacks_metadata: false })
+    Ok(Space { size: bytes(found.f_blocks), used: bytes(found.f_blocks.saturating_sub(found.f_bavail)), ..Space::default() })
 }
 
-fn shortage(bytes: u64) -> io::Error {
-    io::Error::new(io::ErrorKind::StorageFull, format!("the disk needs {} MiB more free space", bytes >> 20))
+fn shortage(host: Space, growth: u64, is_requested: bool) -> io::Error {
+    let bytes = growth.saturating_add(host.used + host.margin(is_requested)).saturating_sub(host.size);
+    io::Error::new(io::ErrorKind::StorageFull, format!("the disk needs {} MiB more free space", bytes.div_ceil(1 << 20)))
 }

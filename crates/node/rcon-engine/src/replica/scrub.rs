@@ -5,7 +5,7 @@
 use std::{
     fs,
     sync::{Arc, atomic::Ordering},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use rcon_disk::Replace;
@@ -34,7 +34,8 @@ pub(crate) async fn scrub(replica: &Arc<Replica>, is_urgent: bool) -> Result<boo
         position = blocking(replica, move |replica| replica.scrub_slice(start)).await?;
         if position.is_none() {
             // The block may be one of a deleted snapshot, which btrfs frees in the background.
-            position = scrub_again(replica, start).await.unwrap_or(None);
+            let _ = await_cleaner(replica, REPLICA_STALL).await;
+            position = blocking(replica, move |replica| replica.scrub_slice(start)).await.unwrap_or(None);
         } else if !is_urgent {
             sleep(begun.elapsed() * REPLICA_SCRUB_PAUSE).await;
         }
@@ -50,17 +51,16 @@ pub(crate) async fn scrub(replica: &Arc<Replica>, is_urgent: bool) -> Result<boo
     blocking(replica, store).await
 }
 
-async fn scrub_again(replica: &Arc<Replica>, start: u64) -> Result<Option<u64>, EngineError> {
-    let sync = |replica: &Replica| btrfs::sync(&replica.image.mount_point).map_err(EngineError::io("sync", &replica.image.mount_point));
-    blocking(replica, sync).await?;
+/// Waits for btrfs to free the space of deleted snapshots. Returns false if that takes longer than `limit`.
+pub(crate) async fn await_cleaner(replica: &Arc<Replica>, limit: Duration) -> Result<bool, EngineError> {
+    blocking(replica, |replica| replica.image.sync()).await?;
     let mut wait = transfer::btrfs("subvolume")?;
     wait.arg("sync").arg(&replica.image.mount_point);
-    let _ = timeout(REPLICA_STALL, wait.output()).await;
-    blocking(replica, sync).await?;
-    blocking(replica, move |replica| replica.scrub_slice(start)).await
+    let has_finished = timeout(limit, wait.output()).await.is_ok();
+    blocking(replica, |replica| replica.image.sync()).await.map(|()| has_finished)
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     replica: &Arc<Replica>,
     work: impl FnOnce(&Replica) -> Result<T, EngineError> + Send + 'static,
 ) -> Result<T, EngineError> {
