@@ -2,7 +2,7 @@
 
 use rcon_engine::{Engine, ReplicaInfo};
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{Failure, VolumeName};
 
 use super::volumes;
 
@@ -40,7 +40,7 @@ fn count_image(volumes: &mut Vec<v1::VolumeUsage>, image: &ReplicaInfo) {
     if let Some(first) = inside.next() {
         first.size_bytes = image.size_bytes.saturating_sub(inside.map(|usage| usage.size_bytes).sum()).max(first.size_bytes);
     } else {
-        let name = image.snapshots.last().and_then(|snapshot| snapshot.volumes.first()).map_or("unknown", |name| name.as_str());
+        let name = image.snapshots.last().and_then(|snapshot| snapshot.volumes.first()).map_or("unknown", VolumeName::as_str);
         let (name, driver, users) = (format!("{name} (standby)"), "local".to_owned(), vec!["standby".to_owned()]);
         let volume = Some(v1::VolumeView { name, driver, users, ..Default::default() });
         volumes.push(v1::VolumeUsage { volume, size_bytes: image.size_bytes });

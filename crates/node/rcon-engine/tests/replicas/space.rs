@@ -31,7 +31,7 @@ async fn both_images_give_back_the_space_of_deleted_files_also_after_a_crash() {
     assert!(primary.image_bytes() > SIZE && standby.image_bytes() > SIZE);
     shell(&primary.data(), "rm log*");
     primary.send_to(&standby, false).await.unwrap();
-    let primary = primary.restart("btrfs filesystem resize -16M $IMAGE").await;
+    let primary = primary.restart("btrfs subvolume sync $IMAGE; btrfs filesystem sync $IMAGE; btrfs filesystem resize 256M $IMAGE").await;
     eventually("both have shrunk", || [&primary, &standby].map(Node::image_bytes) == [SIZE; 2]).await;
     primary.write("two");
     primary.send_to(&standby, false).await.unwrap();
@@ -57,11 +57,15 @@ async fn only_the_oldest_history_gives_way_and_only_files_grow_the_image() {
     let Some(node) = Node::plain().await else { return };
     node.convert(&["data"]).await.unwrap();
     let (ids, mut taken) = (|| node.info().history.iter().map(|entry| entry.id).collect::<Vec<_>>(), Vec::new());
+    // For one large write btrfs would set nearly all of so small an image aside, which then grows for its metadata.
+    let write = |name: &str, mebibytes: u32| {
+        shell(&node.data(), &format!("dd if=/dev/zero of={name} bs=1M count={mebibytes} conv=notrunc oflag=dsync; sync -f ."))
+    };
     for _ in 0..3 {
-        node.fill("table", 45);
+        write("table", 45);
         taken.push(node.engine.take_history(ID, SnapshotReason::Manual).await.unwrap().id);
     }
-    node.fill("table", 45);
+    write("table", 45);
     eventually("there is room again", || ids().len() < 3 && node.info().used_bytes < 160 << 20).await;
     assert_eq!((ids().as_slice(), node.image_bytes()), (&taken[1..], SIZE));
 
@@ -70,7 +74,7 @@ async fn only_the_oldest_history_gives_way_and_only_files_grow_the_image() {
     }
     let last = node.engine.take_history(ID, SnapshotReason::Manual).await.unwrap().id;
     shell(&node.data(), "btrfs subvolume sync .; btrfs filesystem sync .");
-    node.fill("large", 135);
+    write("large", 135);
     eventually("the image grows", || node.image_bytes() > SIZE).await;
     assert_eq!(ids(), [last]);
 }
