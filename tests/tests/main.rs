@@ -115,6 +115,7 @@ mod users;
 mod version;
 mod vm;
 mod vm_snapshots;
+mod volume_backups;
 mod volume_drivers;
 mod volumes;
 mod withdrawal;

@@ -1,0 +1,7 @@
+//! Snapshots of volumes, and backups of volumes in a restic repository.
+
+pub mod fixture;
+mod history;
+mod plain;
+mod restore;
+mod schedule;
