@@ -1,12 +1,44 @@
 //! The guide to backups of the cluster: the shop returns after its only manager's disk is lost.
 
-use anyhow::ensure;
-use rcon_tests::{Laptop, eventually, eventually_within};
+use std::{fs, thread};
 
-use super::{backups::cluster_with_shop, read, script};
+use anyhow::ensure;
+use rcon_lab::{Workload, WorkloadImage};
+use rcon_tests::{Cluster, IMAGE, Laptop, eventually, eventually_within, machine_can};
+
+use super::{REPOSITORY, read, script};
 use crate::cluster_backups::{replace_disk, wait_for_backup_of_now};
 
 pub const PAGE: &str = "docs/cluster-backups.md";
+/// The images of the example, and their names there.
+const IMAGES: [(Workload, &str); 3] = [(Workload::Nginx, "nginx:1.27-alpine"), (Workload::Redis, "redis:7-alpine"), (Workload::Postgres, "postgres:17-alpine")];
+
+/// Three hosts with the example in their working directory. Only h2 takes tasks, so it gets all volumes.
+fn cluster_with_shop() -> Option<Cluster> {
+    let images: Vec<WorkloadImage> = IMAGES.iter().map(|(workload, _)| workload.find_or_skip()).collect::<Option<_>>()?;
+    let cluster = machine_can().then(|| Cluster::one_manager(3))?;
+    let on_h1 = |line: &str| script::shell(&cluster, "h1", line);
+    let example = fs::canonicalize(REPOSITORY).unwrap().join("deploy/shop");
+    on_h1(&format!("cp -r {}/* . && echo secret >db_password", example.display())).unwrap();
+    on_h1("rconctl node update --availability pause h1 && rconctl node update --availability pause h3").unwrap();
+
+    thread::scope(|scope| {
+        for (image, (workload, name)) in images.iter().zip(IMAGES) {
+            let lab = &cluster.lab;
+            scope.spawn(move || {
+                for host in ["h2", "h3"] {
+                    image.import(lab, host).unwrap();
+                    lab.run(host, &["rconctl", "tag", workload.name(), name]).unwrap().success().unwrap();
+                }
+            });
+        }
+    });
+    for host in ["h2", "h3"] {
+        cluster.import_image(host);
+        cluster.rconctl(host).line(&format!("tag {IMAGE} busybox:1.37")).unwrap();
+    }
+    Some(cluster)
+}
 
 #[test]
 fn the_shop_runs_again_after_the_only_managers_disk_is_gone() {

@@ -1,12 +1,12 @@
 //! A repository that all hosts of a lab reach, and that outlives them.
 
-use std::{fs, path::PathBuf};
+use std::{fs, path::{Path, PathBuf}};
 
 use anyhow::ensure;
 use rcon_lab::Minio;
 use rcon_tests::{Cluster, eventually_within, machine_can};
 
-pub use crate::{cluster_backups::replace_disk, manual::script::shell};
+pub use crate::manual::script::shell;
 
 const PASSWORD: &str = "choose-a-long-password";
 
@@ -47,7 +47,7 @@ impl Repository {
     }
 
     /// Runs restic on h1, in the lab's directory. `arguments` are words of a shell.
-    pub fn restic(&self, cluster: &Cluster, program: &std::path::Path, arguments: &str) -> anyhow::Result<String> {
+    pub fn restic(&self, cluster: &Cluster, program: &Path, arguments: &str) -> anyhow::Result<String> {
         shell(cluster, "h1", &format!("set -a && . {} && {} --no-cache {arguments}", self.env_file.display(), program.display()))
     }
 }
@@ -60,6 +60,21 @@ pub fn has_s3() -> bool {
 /// The program restic, or a `SKIPPED` line.
 pub fn find_restic() -> Option<PathBuf> {
     rcon_lab::find_restic().inspect_err(|error| eprintln!("SKIPPED: {error}")).ok()
+}
+
+/// Powers a host off unless it is, and boots it with an empty disk.
+pub fn replace_disk(cluster: &Cluster, host: &str) {
+    let status = cluster.lab.status().unwrap().hosts.into_iter().find(|known| known.name == host).unwrap();
+    if status.pid.is_some() {
+        cluster.lab.off(host).unwrap();
+    }
+    // The lab formats a new one for a host with a disk of its own.
+    let disk = status.data_dir.with_file_name("disk.img");
+    if disk.exists() {
+        fs::remove_file(disk).unwrap();
+    }
+    fs::remove_dir_all(status.data_dir).unwrap();
+    cluster.lab.on(host).unwrap();
 }
 
 /// Waits until `rconctl status` on h1 lists no problem. The hosts need `Cluster::own_disks`.

@@ -22,8 +22,6 @@ pub enum Workload {
     Redis,
     /// `postgres`, with `psql`, `pg_isready`, `pgbench` and `pg_basebackup`. It needs `POSTGRES_PASSWORD` or `POSTGRES_PASSWORD_FILE`.
     Postgres,
-    /// `restic`, the backup program, as the entrypoint.
-    Restic,
 }
 
 /// A workload whose programs this machine has.
@@ -41,7 +39,6 @@ impl Workload {
             Self::Nginx => "nginx",
             Self::Redis => "redis",
             Self::Postgres => "postgres",
-            Self::Restic => "restic",
         }
     }
 
@@ -52,7 +49,6 @@ impl Workload {
             Self::Nginx => Nginx::find().ok().map(Nginx::into_program),
             Self::Redis => Some(PathBuf::from(REDIS_SERVER)).filter(|path| path.is_file()),
             Self::Postgres => find_postgres(),
-            Self::Restic => package_trees("restic").map(|tree| tree.join("usr/bin/restic")).find(|path| path.is_file()),
         };
         if server.is_none() {
             eprintln!("SKIPPED: there is no {}; `./dev test` fetches Debian's package", self.name());
@@ -72,7 +68,6 @@ impl Workload {
                 "VOLUME /var/lib/postgresql/data",
                 "STOPSIGNAL SIGINT",
             ],
-            Self::Restic => &[r#"ENTRYPOINT ["/usr/bin/restic"]"#],
         }
     }
 }
@@ -112,7 +107,6 @@ impl WorkloadImage {
                 rootfs::add_program(root, Path::new("/usr/bin/flock"), Path::new("bin/flock"))?;
                 configure_postgres(root).map_err(failed)
             }
-            Workload::Restic => rootfs::add_program(root, &self.server, Path::new("usr/bin/restic")),
         }
     }
 }
