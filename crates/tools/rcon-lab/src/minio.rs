@@ -76,7 +76,9 @@ impl Minio {
     #[must_use]
     pub fn restic_env(bucket: &str, password: &str) -> String {
         let (url, user, secret) = (Self::url(), Self::ACCESS_KEY, Self::SECRET_KEY);
-        format!("RESTIC_REPOSITORY=s3:{url}/{bucket}\nRESTIC_PASSWORD={password}\nAWS_ACCESS_KEY_ID={user}\nAWS_SECRET_ACCESS_KEY={secret}\n")
+        format!(
+            "RESTIC_REPOSITORY=s3:{url}/{bucket}\nRESTIC_PASSWORD={password}\nAWS_ACCESS_KEY_ID={user}\nAWS_SECRET_ACCESS_KEY={secret}\n"
+        )
     }
 
     fn request(&self, method: &str, path: &str) -> Result<(), LabError> {

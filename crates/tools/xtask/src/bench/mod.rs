@@ -6,11 +6,13 @@
 mod against;
 mod api;
 mod attach;
+mod backup;
 mod build;
 mod buildkit;
 mod comparison;
 mod contest;
 mod crowd;
+mod database;
 mod engine;
 mod failover;
 mod heal;
@@ -120,6 +122,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
     Bench { name: "standby", run: standby::run },
+    Bench { name: "backup", run: backup::run },
     Bench { name: "plug", run: plug::run },
     Bench { name: "build", run: build::run },
     Bench { name: "api", run: api::run },

@@ -4,31 +4,20 @@
 //! the same database, before it is converted and after it is converted back.
 
 use std::process::Stdio;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use rcon_lab::Workload;
 use serde_json::Value;
 
+use super::database::{Database, now_s};
 use super::report::quantile;
 use super::services::seconds_until;
 use super::site::{Another, Site};
 use super::{Effort, Row};
 
-const CREATE: &str = "service create --detach --name db --no-resolve-image --network back --env POSTGRES_PASSWORD=secret \
-    --stop-drain 0s --stop-grace-period 1m --mount src=data,dst=/var/lib/postgresql/data postgres";
-const CLIENT: &str = "run --detach --name client --network back -e PGHOST=db -e PGUSER=postgres -e PGPASSWORD=secret \
-    -e PGCONNECT_TIMEOUT=2 postgres sleep 1d";
-/// Five attempts a second, none of which waits for another, so that no timeout is part of a gap.
-const PROBE: &str =
-    "while [ ! -e /stop ]; do psql -c 'INSERT INTO probes VALUES (extract(epoch FROM clock_timestamp()))' & sleep 0.2; done";
 const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 const LOAD_DEADLINE: Duration = Duration::from_secs(180);
-
-struct Database {
-    site: Site,
-    interval_s: usize,
-}
 
 struct Standby {
     primary: String,
@@ -39,33 +28,24 @@ struct Standby {
 /// Measures all four rows on one cluster.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let Some(postgres) = Workload::Postgres.find_or_skip() else { return Ok(Vec::new()) };
-    let db = Database { site: Site::managers_and(1, &[Another::Worker; 2])?, interval_s: effort.of(10, 2) };
-    ["h1", "h2", "h3"].into_iter().try_for_each(|host| postgres.import(&db.site.lab, host))?;
-    for line in
-        ["node update --availability pause h1", "network create --driver overlay --attachable --opt encrypted=false back", CREATE, CLIENT]
-    {
-        db.run(line)?;
-    }
-    db.wait_for("SELECT 1")?;
-    db.query("CREATE TABLE probes (time float8)")?;
-    // A unit of scale is 15 MB.
-    db.run(&format!("exec client pgbench --initialize --quiet --scale {}", effort.of(67, 2)))?;
-    eprintln!("the database has {}", db.query("SELECT pg_size_pretty(pg_database_size('postgres'))")?);
+    let db = Database::start(Site::managers_and(1, &[Another::Worker; 2])?, &postgres, "src=data")?;
+    db.fill(effort)?;
+    let interval_s = effort.of(10, 2);
 
     let (plain_before, _) = db.load(effort.of(25, 3))?;
-    db.run(&format!("volume replicate --size {}G --interval {}s data", effort.of(8, 1), db.interval_s))?;
+    db.run(&format!("volume replicate --size {}G --interval {interval_s}s data", effort.of(8, 1)))?;
     let (replicated, lags) = db.load(effort.of(60, 5))?;
     ensure!(!lags.is_empty(), "no recovery point was reported");
     db.query("CHECKPOINT")?;
-    db.site.run("h1", &["exec", "--detach", "client", "sh", "-c", PROBE])?;
-    let moves = (0..effort.of(3, 1)).map(|_| db.planned_move()).collect::<anyhow::Result<_>>()?;
-    let promotion = db.promotion()?;
-    db.run("exec client touch /stop")?;
+    db.start_probe()?;
+    let moves = (0..effort.of(3, 1)).map(|_| db.planned_move(interval_s)).collect::<anyhow::Result<_>>()?;
+    let promotion = db.promotion(interval_s)?;
+    db.stop_probe()?;
     db.run("volume replicate --off data")?;
     let (plain_after, _) = db.load(effort.of(25, 3))?;
     eprintln!("plain volume: {plain_before:.0} per s before, {plain_after:.0} after");
 
-    let (lag, p99) = (format!("age of the recovery point under that load, interval {} s, p99", db.interval_s), quantile(&lags, 0.99));
+    let (lag, p99) = (format!("age of the recovery point under that load, interval {interval_s} s, p99"), quantile(&lags, 0.99));
     Ok(vec![
         Row::new(
             "standby.tps",
@@ -100,16 +80,16 @@ impl Database {
     }
 
     /// Starts a load that ends with the server, and returns half an interval after a snapshot of it has arrived.
-    fn steady_load(&self) -> anyhow::Result<Standby> {
+    fn steady_load(&self, interval_s: usize) -> anyhow::Result<Standby> {
         self.run("exec --detach client pgbench --no-vacuum --client 4 --rate 100 --time 120")?;
         let begin = now_s();
         seconds_until("the standby has caught up", Instant::now(), || Ok(self.standby()?.recovery_point_s > begin))?;
-        std::thread::park_timeout(Duration::from_secs(self.interval_s as u64) / 2);
+        std::thread::park_timeout(Duration::from_secs(interval_s as u64) / 2);
         self.standby()
     }
 
-    fn planned_move(&self) -> anyhow::Result<f64> {
-        let standby = self.steady_load()?;
+    fn planned_move(&self, interval_s: usize) -> anyhow::Result<f64> {
+        let standby = self.steady_load(interval_s)?;
         let last = self.query("SELECT max(time) FROM probes")?;
         self.run(&format!("volume move data {}", standby.node))?;
         self.first_write_after(now_s())?;
@@ -117,17 +97,13 @@ impl Database {
         Ok(self.query(&format!("SELECT max(gap) FROM ({gaps}) AS gaps"))?.parse()?)
     }
 
-    fn promotion(&self) -> anyhow::Result<f64> {
-        let primary = self.steady_load()?.primary;
+    fn promotion(&self, interval_s: usize) -> anyhow::Result<f64> {
+        let primary = self.steady_load(interval_s)?.primary;
         self.site.lab.off(&primary)?;
         seconds_until("the node is down", Instant::now(), || Ok(self.run("node ls")?.contains("Down")))?;
         let begin = now_s();
         self.run("volume promote --host-is-off --force data")?;
         Ok(self.first_write_after(begin)? - begin)
-    }
-
-    fn first_write_after(&self, time_s: f64) -> anyhow::Result<f64> {
-        Ok(self.wait_for(&format!("SELECT min(time) FROM probes WHERE time > {time_s}"))?.parse()?)
     }
 
     fn standby(&self) -> anyhow::Result<Standby> {
@@ -140,26 +116,4 @@ impl Database {
         });
         standby.with_context(|| format!("no standby has a snapshot: {rows}"))
     }
-
-    /// Repeats a statement until it prints something.
-    fn wait_for(&self, sql: &str) -> anyhow::Result<String> {
-        let mut answer = String::new();
-        seconds_until(&format!("`{sql}` is answered"), Instant::now(), || {
-            answer = self.query(sql)?;
-            Ok(!answer.is_empty())
-        })?;
-        Ok(answer)
-    }
-
-    fn query(&self, sql: &str) -> anyhow::Result<String> {
-        self.site.run("h1", &["exec", "client", "psql", "-Atc", sql])
-    }
-
-    fn run(&self, line: &str) -> anyhow::Result<String> {
-        self.site.run("h1", &line.split_whitespace().collect::<Vec<_>>())
-    }
-}
-
-fn now_s() -> f64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }
