@@ -1,92 +1,159 @@
-//! The guide to backups: restic backs the shop up to MinIO, and the shop returns after its database's host is lost.
+//! The guide to backups: the shop's table is dropped and rolled back, and the shop returns from MinIO after all its hosts are lost.
+//!
+//! A writer commits throughout, so each snapshot and backup is of a database under load.
 
-use std::{fs, thread, time::Duration};
+use std::{
+    fs::{self, File},
+    os::unix::fs::symlink,
+    path::PathBuf,
+    process::{Child, Stdio},
+};
 
 use anyhow::ensure;
-use rcon_lab::{Binaries, Workload, WorkloadImage};
-use rcon_tests::{Cluster, IMAGE, eventually, eventually_within, machine_can};
+use rcon_lab::{Minio, Pebble};
+use rcon_tests::{Cluster, Laptop, Standby, eventually, eventually_within};
 
-use super::{REPOSITORY, read, script};
+use super::{read, script};
+use crate::{
+    shop::{EXAMPLE, Images},
+    volume_backups::fixture::{find_restic, has_s3, replace_disk, wait_for_clean_status},
+};
 
 pub const PAGE: &str = "docs/backups.md";
-/// MinIO runs on h1, with the credentials that the page shows.
-const S3: &str = "http://10.99.0.11:9000";
-const MINIO_SETTINGS: &str = "MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=your-access-key MINIO_ROOT_PASSWORD=your-secret-key";
-/// The images of the example, and their names there.
-const IMAGES: [(Workload, &str); 4] = [
-    (Workload::Restic, "restic/restic:0.18.0"),
-    (Workload::Nginx, "nginx:1.27-alpine"),
-    (Workload::Redis, "redis:7-alpine"),
-    (Workload::Postgres, "postgres:17-alpine"),
-];
-/// The shortest schedule is every minute.
-const SCHEDULE_DEADLINE: Duration = Duration::from_secs(150);
-
-fn cluster_with_s3() -> Option<Cluster> {
-    let minio = Binaries::find().unwrap().directory().with_file_name("minio").join("bin/minio");
-    if !minio.is_file() {
-        eprintln!("SKIPPED: `{}` is not installed; `./dev test` does that with micromamba", minio.display());
-        return None;
-    }
-    let cluster = cluster_with_shop()?;
-    let on_h1 = |line: &str| script::shell(&cluster, "h1", line);
-    on_h1(&format!("HOME=$PWD {MINIO_SETTINGS} setsid {} server --address 10.99.0.11:9000 s3 >minio.log 2>&1 &", minio.display())).unwrap();
-    eventually("MinIO is ready", || on_h1(&format!("curl -fsS {S3}/minio/health/cluster")));
-    Some(cluster)
-}
-
-/// Three hosts with the example in their working directory. Only h2 takes tasks, so it gets all volumes.
-pub fn cluster_with_shop() -> Option<Cluster> {
-    let images: Vec<WorkloadImage> = IMAGES.iter().map(|(workload, _)| workload.find_or_skip()).collect::<Option<_>>()?;
-    let cluster = machine_can().then(|| Cluster::one_manager(3))?;
-    let on_h1 = |line: &str| script::shell(&cluster, "h1", line);
-    let example = fs::canonicalize(REPOSITORY).unwrap().join("deploy/shop");
-    on_h1(&format!("cp -r {}/* . && echo secret >db_password && echo 'BACKUP_SCHEDULE=* * * * *' >.env", example.display())).unwrap();
-    on_h1("rconctl node update --availability pause h1 && rconctl node update --availability pause h3").unwrap();
-
-    thread::scope(|scope| {
-        for (image, (workload, name)) in images.iter().zip(IMAGES) {
-            let lab = &cluster.lab;
-            let hosts = ["h2", "h3"].into_iter().chain((workload == Workload::Restic).then_some("h1"));
-            scope.spawn(move || {
-                for host in hosts {
-                    image.import(lab, host).unwrap();
-                    lab.run(host, &["rconctl", "tag", workload.name(), name]).unwrap().success().unwrap();
-                }
-            });
-        }
-    });
-    for host in ["h2", "h3"] {
-        cluster.import_image(host);
-        cluster.rconctl(host).line(&format!("tag {IMAGE} busybox:1.37")).unwrap();
-    }
-    Some(cluster)
-}
+/// The snapshot that the page rolls back to.
+const SNAPSHOT: &str = "7c41e09b";
+/// Each line has a shell of its own.
+const ENVIRONMENT: &str = "set -a; . ./restic.env; RESTIC_CACHE_DIR=$HOME/cache RCON_HOST=ssh://root@10.99.0.11 no_proxy='*'";
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+/// psql prints a row once its transaction is acknowledged. The key is the time in microseconds.
+const COMMITS: &str =
+    r"echo 'INSERT INTO commits VALUES (extract(epoch FROM clock_timestamp()) * 1e6) RETURNING time \watch 0.05' | psql -U shop -qAt";
 
 #[test]
-fn the_shop_is_restored_from_s3_with_its_orders_after_the_host_of_all_its_volumes_is_lost() {
-    let Some(cluster) = cluster_with_s3() else { return };
+fn the_shop_is_rolled_back_after_a_dropped_table_and_restored_from_s3_with_every_commit_after_all_hosts_are_lost() {
+    let has_pebble = || Pebble::find().inspect_err(|error| eprintln!("SKIPPED: {error}")).is_ok();
+    let Some((images, restic)) = Images::find().zip(find_restic()).filter(|_| has_s3() && has_pebble() && Standby::is_supported()) else {
+        return;
+    };
+    let cluster = Cluster::up_with(Cluster::own_disks(3));
+    let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
+    // Without a bucket: rcon creates it.
+    let (_minio, _pebble) = (Minio::start(&cluster.lab, &[]).unwrap(), start_ca(&cluster));
     let h1 = cluster.rconctl("h1");
-    let page = read(PAGE).replace("https://s3.example.com", S3);
-    let (backup, rest) = page.split_once("## Restore after").unwrap();
-    let (restore, start) = rest.split_once("### Start the database").unwrap();
-    script::run(&cluster, backup);
+    images.import(&cluster, "h1");
+    symlink(restic, laptop.home().join("bin/restic")).unwrap();
+    laptop.run(&format!("cp -r {EXAMPLE}/* . && echo secret >db_password")).unwrap();
+    let page = read(PAGE).replace("https://s3.example.com", &Minio::url()).replace("size: 20G", "size: 512M");
+    let follow = |sections: &str| {
+        script::run_with(&cluster, sections, laptop.home(), |_, line| {
+            laptop.run_within(&format!("{ENVIRONMENT}; {line}"), 2 * script::DEADLINE)
+        });
+    };
+    let between = |start: &str, end: &str| page.split_once(start).unwrap().1.split_once(end).unwrap().0;
 
-    // The server refuses pg_basebackup, while restic succeeds: the newest snapshot is now one that the restore must not take.
-    h1.fail(&["service", "update", "--no-resolve-image", "--env-add", "PGUSER=nobody", "shop_backup-now"]).unwrap();
-    let logs = script::shell(&cluster, "h1", "rconctl service logs shop_backup-now 2>&1").unwrap();
-    assert!(logs.contains("pg_basebackup: error"), "{logs}");
+    follow(between("## Set up", "## Roll back"));
+    query(&cluster, "CREATE TABLE commits (time bigint PRIMARY KEY)");
+    let writer = Writer::start(&cluster);
+    let before = writer.wait_for_more();
+    follow(between("## Roll back", "A rollback stops"));
+    writer.wait_for_more();
+    let snapshots = h1.line("volume snapshot ls shop_orders").unwrap();
+    let manual = snapshots.lines().find(|line| line.contains("manual")).and_then(|line| line.split_whitespace().next()).unwrap();
+    follow(&between("A rollback stops", "## Check").replace(SNAPSHOT, manual));
+    let kept = writer.assert_one_moment_is_stored(&cluster, &[], before);
 
-    h1.line("node update --availability active h3").unwrap();
-    script::run(&cluster, restore);
-    let databases = h1.tasks("shop_db").unwrap();
-    assert!(databases.iter().all(|task| task.node != "h3"), "it must wait for `volume adopt`: {databases:#?}");
-    script::run(&cluster, &start.replace("--force shop_backup-now", "--force --env-add PGUSER=shop shop_backup-now"));
-    assert_eq!(h1.line("service exec shop_db.1 psql -U shop -Atc 'SELECT item FROM orders'").unwrap(), "tea");
+    let writer = Writer::start(&cluster);
+    let before = writer.wait_for_more();
+    follow(between("## Check", "## Restore a volume"));
+    writer.wait_for_more();
+    wait_for_clean_status(&cluster);
+    let image = h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_app").unwrap();
 
-    eventually_within(SCHEDULE_DEADLINE, "a scheduled backup completes", || {
-        let tasks = h1.tasks("shop_backup")?;
-        ensure!(tasks.iter().any(|task| task.state == "Complete"), "{tasks:#?}");
-        Ok(())
-    });
+    // All at once, so that no host hands anything over.
+    HOSTS.into_iter().for_each(|host| cluster.lab.freeze(host).unwrap());
+    HOSTS.into_iter().for_each(|host| cluster.lab.off(host).unwrap());
+    for host in HOSTS {
+        replace_disk(&cluster, host);
+        laptop.start_server(host);
+        assert_eq!(cluster.rconctl(host).line("image ls -q").unwrap() + &cluster.rconctl(host).line("volume ls -q").unwrap(), "");
+    }
+    follow(between("## Restore everything", "## Restore with restic"));
+    writer.assert_one_moment_is_stored(&cluster, &kept, before);
+    h1.wait_for_tasks("shop_app", 2);
+    assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_app").unwrap(), image);
+    cluster.wait_until_whole(3);
+    wait_for_clean_status(&cluster);
+
+    follow(between("## Restore a volume", "## Restore everything"));
+    follow(between("## Restore with restic", "## Settings"));
+    let by_rcon = cluster.rconctl("h2").line("volume inspect --format {{.Mountpoint}} staging_orders").unwrap();
+    let by_restic = laptop.home().join("orders");
+    assert!(by_restic.join("global/pg_control").is_file());
+    script::shell(&cluster, "h2", &format!("diff -r {by_rcon} {} >&2", by_restic.display())).unwrap();
+}
+
+/// Without a certificate, the shop's route is a problem in `status`.
+fn start_ca(cluster: &Cluster) -> Pebble {
+    let pebble = Pebble::start(&cluster.lab, Pebble::NINETY_DAYS).unwrap();
+    pebble.set_addresses("shop.example.org", &[cluster.lab.status().unwrap().hosts[0].address]).unwrap();
+    cluster.rconctl("h1").line(&format!("swarm update {}", pebble.flags())).unwrap();
+    pebble
+}
+
+fn query(cluster: &Cluster, sql: &str) -> String {
+    let arguments = ["service", "exec", "shop_db.1", "psql", "-U", "shop", "-Atc", sql];
+    eventually_within(script::DEADLINE, "the database answers", || cluster.rconctl("h1").run(&arguments))
+}
+
+/// Commits 20 times a second until the database stops. Its record is outside the hosts.
+struct Writer {
+    process: Child,
+    record: PathBuf,
+}
+
+impl Writer {
+    fn start(cluster: &Cluster) -> Self {
+        let record = cluster.lab.directory().join("commits");
+        let mut command = cluster.lab.command("h1", "rconctl").unwrap();
+        command.args(["service", "exec", "shop_db.1", "sh", "-c", COMMITS]).stdin(Stdio::null()).stdout(File::create(&record).unwrap());
+        Self { process: command.spawn().unwrap(), record }
+    }
+
+    fn acknowledged(&self) -> Vec<u64> {
+        keys(fs::read_to_string(&self.record).unwrap().rsplit_once('\n').map_or("", |(complete, _)| complete))
+    }
+
+    /// Waits for ten further commits, and returns the number of all.
+    fn wait_for_more(&self) -> usize {
+        let least = self.acknowledged().len() + 10;
+        eventually("the writer commits", || {
+            let count = self.acknowledged().len();
+            ensure!(count >= least, "{count} commits");
+            Ok(count)
+        })
+    }
+
+    /// The table must have `earlier`, then this writer's commits up to one moment: at least `least` of them, and not the last.
+    /// Returns its keys.
+    #[track_caller]
+    fn assert_one_moment_is_stored(self, cluster: &Cluster, earlier: &[u64], least: usize) -> Vec<u64> {
+        let all = [earlier, &self.acknowledged()].concat();
+        let stored = keys(&query(cluster, "SELECT time FROM commits ORDER BY 1"));
+        assert!(all.starts_with(&stored), "the stored commits {stored:?} are not the first of {all:?}");
+        let expected = earlier.len() + least..all.len();
+        assert!(expected.contains(&stored.len()), "{} commits are stored instead of {expected:?}", stored.len());
+        stored
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // It has usually ended with the database.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn keys(text: &str) -> Vec<u64> {
+    text.lines().filter(|line| !line.is_empty()).map(|line| line.parse().unwrap()).collect()
 }

@@ -11,7 +11,8 @@ use crate::cluster_backups::{replace_disk, wait_for_backup_of_now};
 
 pub const PAGE: &str = "docs/cluster-backups.md";
 /// The images of the example, and their names there.
-const IMAGES: [(Workload, &str); 3] = [(Workload::Nginx, "nginx:1.27-alpine"), (Workload::Redis, "redis:7-alpine"), (Workload::Postgres, "postgres:17-alpine")];
+const IMAGES: [(Workload, &str); 3] =
+    [(Workload::Nginx, "nginx:1.27-alpine"), (Workload::Redis, "redis:7-alpine"), (Workload::Postgres, "postgres:17-alpine")];
 
 /// Three hosts with the example in their working directory. Only h2 takes tasks, so it gets all volumes.
 fn cluster_with_shop() -> Option<Cluster> {

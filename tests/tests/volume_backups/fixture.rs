@@ -1,6 +1,6 @@
 //! A repository that all hosts of a lab reach, and that outlives them.
 
-use std::{fs, path::{Path, PathBuf}};
+use std::{fs, path::PathBuf};
 
 use anyhow::ensure;
 use rcon_lab::Minio;
@@ -44,11 +44,6 @@ impl Repository {
     /// Makes it the cluster's repository, through h1.
     pub fn set(&self, cluster: &Cluster) {
         shell(cluster, "h1", &format!("rconctl swarm update {}", self.flag())).unwrap();
-    }
-
-    /// Runs restic on h1, in the lab's directory. `arguments` are words of a shell.
-    pub fn restic(&self, cluster: &Cluster, program: &Path, arguments: &str) -> anyhow::Result<String> {
-        shell(cluster, "h1", &format!("set -a && . {} && {} --no-cache {arguments}", self.env_file.display(), program.display()))
     }
 }
 

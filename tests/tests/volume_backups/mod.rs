@@ -5,3 +5,4 @@ mod history;
 mod plain;
 mod restore;
 mod schedule;
+mod space;
