@@ -110,13 +110,17 @@ pub(crate) const REPLICA_MOUNT_CHECK: Duration = Duration::from_secs(5);
 pub(crate) const REPLICA_CHECK_BYTES: usize = 8 << 20;
 /// The usage from which an image grows.
 pub(crate) const REPLICA_GROW_PERCENT: u64 = 70;
+/// The same for the files of the volumes alone, in an image with history. The difference is the least room that history has.
+pub(crate) const REPLICA_LIVE_PERCENT: u64 = 60;
+/// The most by which it shrinks in one step, during which it cannot grow.
+pub(crate) const REPLICA_SHRINK_BYTES: u64 = 1 << 30;
 /// The usage from which a primary takes no snapshots.
 pub(crate) const REPLICA_PAUSE_PERCENT: u64 = 85;
 /// The usage from which it deletes those that it has.
 pub(crate) const REPLICA_DROP_PERCENT: u64 = 90;
 /// The size of an image is a multiple of this.
 pub(crate) const REPLICA_STEP_BYTES: u64 = 16 << 20;
-/// Images leave a tenth of the host's disk free, but no more than this.
+/// Up to their requested size, images leave a tenth of the host's disk free, but no more than this.
 pub(crate) const REPLICA_HOST_MARGIN_BYTES: u64 = 2 << 30;
 /// How long mounting it must have failed before it counts as broken.
 pub(crate) const REPLICA_BROKEN: Duration = Duration::from_secs(10);

@@ -23,6 +23,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::support::{Host, request, within};
 
+mod space;
+
 const ID: u64 = 7;
 const STEP: (u64, u64) = (1, 4);
 const SIZE: u64 = 256 << 20;

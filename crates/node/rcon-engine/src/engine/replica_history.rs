@@ -153,7 +153,7 @@ impl Engine {
 
 impl Inner {
     /// Runs `change` to its end, beside a stream that is being sent, and then deletes the entries that the state does not list.
-    fn change_history<T: Send + 'static>(
+    pub(super) fn change_history<T: Send + 'static>(
         self: &Arc<Self>,
         id: u64,
         change: impl FnOnce(&Contents) -> Result<T, EngineError> + Send + 'static,

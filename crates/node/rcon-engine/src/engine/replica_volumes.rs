@@ -46,7 +46,7 @@ impl Engine {
     pub async fn convert_volumes(&self, id: u64, names: BTreeSet<VolumeName>) -> Result<(), EngineError> {
         self.with_replica(id, |inner, contents| async move {
             let info = contents.replica.info();
-            if info.volumes.is_empty() && !info.snapshots.is_empty() {
+            if info.volumes.is_empty() && !info.snapshots.is_empty() && !info.emptied {
                 return Err(EngineError::replica("the image holds the snapshots of another copy"));
             }
             let added = &names - &info.volumes;
@@ -279,6 +279,9 @@ impl VolumePaths {
     fn commit_in(&self, contents: &Contents, names: &BTreeSet<VolumeName>) -> Result<(), EngineError> {
         names.iter().try_for_each(|name| self.marks(name).set_replica(Some(contents.replica.id)))?;
         contents.commit(|state| {
+            if std::mem::take(&mut state.emptied) {
+                state.snapshots.clear();
+            }
             forget_volumes(&mut state.history, names);
             (state.volumes, state.duplicated) = (&state.volumes | names, &state.duplicated | names);
         })

@@ -60,7 +60,7 @@ impl Engine {
             if settings.term < contents.state()?.term() {
                 return Err(EngineError::replica("the image has a later term"));
             }
-            contents.commit(|state| (state.settings, state.emptied) = (Some(settings), false))
+            contents.commit(|state| (state.settings, state.emptied) = (Some(settings), state.emptied && state.term() == settings.term))
         };
         self.with_replica(id, move |_, contents| async move { on(&contents, store).await }).await
     }
@@ -171,13 +171,16 @@ impl Engine {
             check()?;
             on(&contents, Contents::sweep).await?;
             // The snapshot may fit all the same.
-            let _ = on(&contents, move |contents| contents.replica.image.grow(size_bytes, 0)).await;
+            let _ = on(&contents, move |contents| contents.replica.image.follow(size_bytes)).await;
             let received = replica::receive(&contents, contents.snapshots(), replica::room_for_snapshot, stream, &inner.stopping).await;
             let stored = match received.and_then(|()| check()) {
                 Ok(()) => on(&contents, |contents| contents.accept(incoming)).await,
                 failed => failed,
             };
             sweep(&contents).await;
+            if stored.as_ref().is_err_and(EngineError::is_disk_full) {
+                let _ = on(&contents, Contents::drop_oldest_history).await;
+            }
             let is_local = stored.as_ref().is_err_and(|error| matches!(error, EngineError::SnapshotStream(_)) || error.is_disk_full());
             if stored.is_err() {
                 record_failed_stream(&contents, is_local).await;

@@ -32,7 +32,7 @@ pub(crate) use image::{bind, has_image, is_mounted};
 pub use programs::replica_support;
 pub(crate) use retention::forget_volumes;
 pub use retention::{HistoryEntry, SnapshotReason};
-pub(crate) use scrub::scrub;
+pub(crate) use scrub::{await_cleaner, blocking as without_lock, scrub};
 pub(crate) use state::State;
 pub use state::{IncomingSnapshot, ReplicaInfo, ReplicaSettings, ReplicaSnapshot};
 pub(crate) use table::{Replica, Replicas};

@@ -72,7 +72,7 @@ pub struct ReplicaInfo {
     pub deployed: BTreeMap<String, u64>,
     /// The volumes are read-only, and equal to the newest snapshot.
     pub sealed: bool,
-    /// Its last volume was removed, and no order has come since.
+    /// Its last volume was removed in the current term.
     pub emptied: bool,
     /// The size of its file system.
     pub size_bytes: u64,
