@@ -81,7 +81,7 @@ use tracing::{error, warn};
 
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
-    data::DataTasks,
+    data::{Calls, DataTasks},
     limits::{SHUTDOWN_ANNOUNCEMENT, SHUTDOWN_REPORTS},
     standby,
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
@@ -459,6 +459,7 @@ impl Wiring {
             peers: self.peers.clone(),
             ledger: self.ledger.clone(),
             inventory: self.inventory.clone(),
+            calls: Calls::default(),
             stop: stop.clone(),
         };
         options.containers.fill(operations, self.sampler(operations), data);

@@ -8,6 +8,12 @@ pub const BACKUP_BYTES: usize = rcon_proto::backups::MAX_BYTES;
 pub const BACKUP_TRANSFER: Duration = Duration::from_secs(120);
 /// The longest that a data task may take.
 pub(crate) const DATA_TASK: Duration = Duration::from_hours(20);
+/// How long one call waits for the outcome of a task on another node.
+pub(crate) const DATA_POLL: Duration = Duration::from_secs(15);
+/// The pause before that call is repeated after a broken connection.
+pub(crate) const DATA_RETRY: Duration = Duration::from_secs(1);
+/// After so long without such a call, both sides give the task up.
+pub(crate) const DATA_SILENCE: Duration = Duration::from_secs(75);
 /// How much of the end of a dump's standard error its failure quotes.
 pub(crate) const DUMP_ERROR_BYTES: usize = 500;
 /// How long the killed command of a dump is waited for.

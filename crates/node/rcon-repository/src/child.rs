@@ -30,7 +30,8 @@ pub(crate) enum Operation {
     Commit(Vec<Staged>),
     Restore { id: String, directory: PathBuf },
     Read { id: String },
-    Maintain { expired: Vec<String>, part: (u32, u32) },
+    Prune { expired: Vec<String> },
+    Check { part: (u32, u32) },
 }
 
 /// A snapshot whose data is in the repository, its encrypted file, and why it is incomplete.

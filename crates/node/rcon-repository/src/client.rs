@@ -83,9 +83,12 @@ impl Client {
         self.run(Operation::Read { id: backup_id.into() }, &mut empty(), to).await
     }
 
-    /// Deletes the expired backups, prunes and checks. Returns the damage, which is empty if the repository is sound.
+    /// Without `parts`, deletes the expired backups and prunes. Otherwise checks, and returns the damage if there is any.
     pub async fn maintain(&mut self, task: &v1::MaintainTask) -> Result<String, Failure> {
-        self.call(Operation::Maintain { expired: task.expired.clone(), part: (task.part, task.parts.max(1)) }, &mut empty()).await
+        if task.parts == 0 {
+            return self.call(Operation::Prune { expired: task.expired.clone() }, &mut empty()).await.map(|()| String::new());
+        }
+        self.call(Operation::Check { part: (task.part, task.parts) }, &mut empty()).await
     }
 
     async fn stage(&mut self, backup: &v1::StoredBackup, directory: Option<PathBuf>, data: Input<'_>) -> Result<(), Failure> {

@@ -13,18 +13,20 @@ use serde_json::{json, to_writer};
 use crate::child::{FIRST_READ_ERROR, Operation, Request, Staged};
 use crate::{Error, backend::Backend, failure, restore, snapshot, source::Source};
 
-/// rustic removes outdated trees from a cache only during a check, which most nodes never run.
+/// rustic does not remove outdated trees from a cache.
 const CACHE_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 pub(crate) fn execute(request: Request, input: Box<dyn io::Read + Send>, output: &mut impl io::Write) -> Result<(), Error> {
-    let age = fs::metadata(request.cache.join("CACHEDIR.TAG")).ok().and_then(|tag| tag.modified().ok()?.elapsed().ok());
-    // A check must see what the server has.
-    if matches!(request.operation, Operation::Maintain { .. }) || age > Some(CACHE_LIFETIME) {
-        let _ = fs::remove_dir_all(&request.cache);
+    // A check must see what the server has, so it begins with an empty cache of its own.
+    let is_check = matches!(request.operation, Operation::Check { .. });
+    let cache = if is_check { request.cache.join("check") } else { request.cache };
+    let age = fs::metadata(cache.join("CACHEDIR.TAG")).ok().and_then(|tag| tag.modified().ok()?.elapsed().ok());
+    if is_check || age > Some(CACHE_LIFETIME) {
+        let _ = fs::remove_dir_all(&cache);
     }
     let access = v1::RepositoryAccess::decode(&request.access[..])?;
     let backend = Arc::new(Backend::new(&access.location.clone().unwrap_or_default())?);
-    let closed = Repository::new(&RepositoryOptions::default().cache_dir(request.cache), &RepositoryBackends::new(backend.clone(), None))?;
+    let closed = Repository::new(&RepositoryOptions::default().cache_dir(cache), &RepositoryBackends::new(backend.clone(), None))?;
     match request.operation {
         Operation::Connect { password, may_create } => to_writer(output, &connect(closed, access, &password, may_create)?.encode_to_vec())?,
         Operation::List => to_writer(output, &snapshot::list(&open(closed, &access)?)?)?,
@@ -45,7 +47,8 @@ pub(crate) fn execute(request: Request, input: Box<dyn io::Read + Send>, output:
         Operation::Commit(staged) => to_writer(output, &commit(open(closed, &access)?, &backend, staged)?)?,
         Operation::Restore { id, directory } => to_writer(output, &restore::directory(open(closed, &access)?, &id, &directory)?)?,
         Operation::Read { id } => restore::stream(open(closed, &access)?, &id, output)?,
-        Operation::Maintain { expired, part } => to_writer(output, &maintain(&open(closed, &access)?, &expired, part)?)?,
+        Operation::Prune { expired } => to_writer(output, &prune(&open(closed, &access)?, &expired)?)?,
+        Operation::Check { part } => to_writer(output, &check(&open(closed, &access)?, part)?)?,
     }
     Ok(())
 }
@@ -92,22 +95,25 @@ fn commit(repository: Repository<OpenStatus>, backend: &Backend, staged: Vec<Sta
     staged.into_iter().try_for_each(|staged| backend.store.write_bytes(FileType::Snapshot, &staged.snapshot.id, false, staged.file.into()))
 }
 
-fn maintain(repository: &Repository<OpenStatus>, expired: &[String], part: (u32, u32)) -> RusticResult<String> {
+fn prune(repository: &Repository<OpenStatus>, expired: &[String]) -> RusticResult<()> {
     let mut own = snapshot::list(repository)?;
     own.retain(|snapshot| expired.contains(&snapshot.id.to_hex().to_string()));
     repository.delete_snapshots(&Vec::from_iter(own.iter().map(|snapshot| snapshot.id)))?;
     // Unused data is marked, and deleted 23 hours later. Data that is younger may belong to a running backup, and is not marked.
     let mut options = PruneOptions::default();
     options.keep_pack = options.keep_marked;
-    let pruned = repository.prune_plan(&options).and_then(|plan| repository.prune(&options, plan));
+    repository.prune(&options, repository.prune_plan(&options)?)
+}
+
+/// The first damage, or nothing.
+fn check(repository: &Repository<OpenStatus>, part: (u32, u32)) -> Result<String, Error> {
     let options = CheckOptions::default().trust_cache(true).read_data(true).read_data_subset(ReadSubsetOption::IdSubSet(part));
-    let findings = match repository.check(options) {
-        Ok(results) => results.0,
-        Err(error) => return Ok(error.display_log()),
+    let damage = match repository.check(options) {
+        // rustic does not export the type of the level.
+        Ok(results) => results.0.iter().find(|(level, _)| format!("{level:?}") == "Error").map(|(_, error)| error.to_string()),
+        Err(error) => Some(error.display_log()),
     };
-    // rustic does not export the type of the level.
-    match findings.iter().find(|(level, _)| format!("{level:?}") == "Error") {
-        Some((_, error)) => Ok(error.to_string().lines().take(1).collect()),
-        None => pruned.map(|()| String::new()),
-    }
+    // All files of a directory that was unmounted look missing.
+    repository.config_id()?.ok_or("the repository has disappeared during the check")?;
+    Ok(damage.unwrap_or_default().lines().take(1).collect())
 }

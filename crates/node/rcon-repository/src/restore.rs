@@ -20,8 +20,10 @@ pub(crate) fn directory(repository: Repository<OpenStatus>, id: &str, directory:
     // rustic does not export its type.
     options.sparse = serde_json::from_str("\"ByContent\"")?;
     let destination = LocalDestination::new(&directory.to_string_lossy(), false, false)?;
+    // Opened first, so that the sync reports each write that fails from here on.
+    let opened = fs::File::open(directory)?;
     repository.restore(repository.prepare_restore(&options, nodes.clone(), &destination, false)?, &options, nodes, &destination)?;
-    Ok(rustix::fs::syncfs(fs::File::open(directory)?)?)
+    Ok(rustix::fs::syncfs(opened)?)
 }
 
 pub(crate) fn stream(repository: Repository<OpenStatus>, id: &str, output: &mut impl Write) -> RusticResult<()> {

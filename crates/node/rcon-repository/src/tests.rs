@@ -86,7 +86,12 @@ impl World {
     }
 
     fn maintain(&self, expired: &[&str]) -> String {
-        self.call(Operation::Maintain { expired: expired.iter().map(|id| (*id).to_owned()).collect(), part: (1, 1) }).unwrap()
+        self.call::<()>(Operation::Prune { expired: expired.iter().map(|id| (*id).to_owned()).collect() }).unwrap();
+        self.check()
+    }
+
+    fn check(&self) -> String {
+        self.call(Operation::Check { part: (1, 1) }).unwrap()
     }
 
     /// The smallest first.
@@ -269,7 +274,7 @@ fn damage_is_found_in_the_repository_although_the_cache_is_sound() {
         flipped[50] ^= 1;
         for damaged in [&flipped[..], &sound[..50]] {
             fs::write(&file, damaged).unwrap();
-            assert_ne!(world.maintain(&[]), "", "{}", file.display());
+            assert_ne!(world.check(), "", "{}", file.display());
         }
         fs::write(&file, sound).unwrap();
     }

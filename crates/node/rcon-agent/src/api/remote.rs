@@ -11,7 +11,7 @@ use rcon_backup::BackupName;
 use rcon_diagnostics::{doctor::ThroughputService, sample::Sampler};
 use rcon_operations::{Operations, Origin};
 use rcon_peers::{client::Peers, proxy::Proxy, reverse::Offers};
-use rcon_proto::v1::{ConnectionData, DataOutcome, DataTask, OfferRequest, WatchOfferRequests};
+use rcon_proto::v1::{ConnectionData, DataCall, DataOutcome, OfferRequest, WatchOfferRequests};
 use rcon_rpc::{
     Caller, Named, Routes,
     channel::NODE_HEADER,
@@ -174,8 +174,8 @@ impl NodeContainersService {
 }
 
 impl NodeDataHandler for DataTasks {
-    async fn run(&self, request: tonic::Request<DataTask>) -> Result<tonic::Response<DataOutcome>, Status> {
-        super::wire::reply(self.run_on(None, request.into_inner()).await)
+    async fn run(&self, request: tonic::Request<DataCall>) -> Result<tonic::Response<DataOutcome>, Status> {
+        super::wire::reply(self.answer(request.into_inner()).await)
     }
 }
 

@@ -1,21 +1,22 @@
 //! Carries out the managers' data tasks: snapshots, backups, restores and the upkeep of the repository.
 
 mod back_up;
+mod remote;
 mod restore;
 
 use std::{sync::Arc, time::Duration};
 
 use rcon_engine::Engine;
-use rcon_membership::{members, volume_inventory::VolumeInventory};
+use rcon_membership::volume_inventory::VolumeInventory;
 use rcon_peers::client::Peers;
 use rcon_proto::v1::{self, data_task::Task};
 use rcon_repository::{Client, Launcher};
-use rcon_rpc::{status_to_failure, v1::node_data_client::NodeDataClient};
 use rcon_session::ledger::Ledger;
 use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::remote::Calls;
 use crate::{limits::DATA_TASK, standby};
 
 /// Runs data tasks on this node and on others.
@@ -26,6 +27,7 @@ pub struct DataTasks {
     pub(crate) peers: Peers,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) inventory: VolumeInventory,
+    pub(crate) calls: Calls,
     /// Ends all tasks on this node.
     pub(crate) stop: CancellationToken,
 }
@@ -53,13 +55,6 @@ impl DataTasks {
         };
         let late = Failure::new(FailureKind::DeadlineExceeded, format!("the node has not finished within {} s", limit.as_secs()));
         timeout(limit, running).await.map_err(|_| late.hint("check its disk, and its connection to the repository"))?
-    }
-
-    /// Not through [`Peers::call`], which may repeat a call. The connection's pings notice a dead node.
-    async fn call(&self, node: NodeId, task: v1::DataTask) -> Result<v1::DataOutcome, Failure> {
-        let all = self.peers.members().refreshed_for_manager("access the data").await?;
-        let mut client = NodeDataClient::new(self.peers.connect(members::find(&all, &node.to_string())?)?);
-        Ok(client.run(task).await.map_err(status_to_failure)?.into_inner())
     }
 
     async fn run_here(&self, task: v1::DataTask) -> Result<v1::DataOutcome, Failure> {

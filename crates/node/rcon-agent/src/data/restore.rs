@@ -33,7 +33,7 @@ impl Job {
         } else if task.targets.len() == task.backups.len() {
             let (mut targets, seconds) = (Vec::new(), rcon_clock::now_ms() / 1000);
             for name in task.targets {
-                let content = self.node.engine.volume_content(&name).await?.filter(|_| task.replaces);
+                let content = self.node.engine.volume_content(&name).await?.filter(|_| task.replaces && !is_path(&name));
                 // A volume's name has at most 200 bytes.
                 let kept = format!("{}-before-restore-{seconds}", &name[..name.floor_char_boundary(170)]);
                 let kept = matches!(content, Some(VolumeContent::Data | VolumeContent::Unused)).then_some(kept);

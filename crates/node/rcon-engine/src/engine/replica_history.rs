@@ -99,9 +99,8 @@ impl Engine {
             let changing = inner.volumes.changing.lock().await;
             let outcome = on(&contents, move |contents| {
                 let unbind = |name: &VolumeName| {
-                    if volumes.paths.marks(name).must_keep_files() && !has_files(&contents.replica.entry_path(entry).join(name.as_str()))? {
-                        let why = format!("volume `{name}` is empty in that snapshot, and would count as lost");
-                        return Err(EngineError::replica(format!("{why}; choose a later one, or give it the label rcon.may-be-empty")));
+                    if !has_files(&contents.replica.entry_path(entry).join(name.as_str()))? {
+                        volumes.paths.marks(name).forget_files()?;
                     }
                     release(&volumes.paths.data(name)).map(drop)
                 };

@@ -102,8 +102,9 @@ impl Marks {
         self.dir.join(REPLICA).exists() && !is_mounted(&self.dir.join("_data"))
     }
 
-    pub(crate) fn must_keep_files(&self) -> bool {
-        self.had_files() && !self.dir.join(MAY_BE_EMPTY).exists()
+    /// Before the volume is emptied on purpose, so that it does not count as lost.
+    pub(crate) fn forget_files(&self) -> Result<(), EngineError> {
+        self.remove(&[HAD_FILES, LOST])
     }
 
     pub(crate) fn had_files(&self) -> bool {

@@ -94,6 +94,17 @@ async fn a_crash_during_a_rollback_leaves_the_files_that_the_state_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_a_rollback_empties_is_not_lost() {
+    let Some(node) = Node::primary().await else { return };
+    fs::remove_file(node.data().join("rows")).unwrap();
+    let empty = node.save().await;
+    node.write("two");
+    shell(&node.path("volumes/data"), "printf 7 >copy-id; touch had-files");
+    node.roll_back(empty, 5).await.unwrap();
+    assert_eq!(node.engine.volume_content("data").await.unwrap(), Some(rcon_engine::VolumeContent::Empty));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_that_would_lose_files_changes_nothing() {
     let Some(node) = Node::primary().await else { return };
     let first = node.save().await;
