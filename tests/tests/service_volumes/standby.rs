@@ -250,6 +250,12 @@ fn the_standby_of_a_stack_outlasts_a_rollback_prunes_and_a_reboot_of_all_hosts()
 
     h1.line("stack rm --detach=false shop").unwrap();
     eventually("the volume is removed", || h1.line(&format!("volume rm --node {standby} shop_data")));
+    eventually("only the standby is left", || {
+        let listed = h1.line("volume ls --cluster --format {{.Condition}}")?;
+        ensure!(listed.starts_with("former standby") && listed.lines().count() == 1, "{listed}");
+        Ok(())
+    });
+    h1.line("volume replicate --off --force shop_data").unwrap();
     wait_for_volumes(h1, &[]);
     wait_until_no_image_is_left(&cluster);
 }

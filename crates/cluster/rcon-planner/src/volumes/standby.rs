@@ -41,6 +41,9 @@ use super::{
 
 /// How long a step is given before the leader tries something else, or reports a problem.
 const GRACE_MS: u64 = 60_000;
+/// The `failure` of a record whose volumes were removed after their services, and how long it keeps its standby.
+const REMOVED: &str = "its volumes were removed";
+const REMOVED_MS: u64 = 86_400_000;
 
 /// What each node has last reported of its images.
 pub type Reports = BTreeMap<NodeId, Vec<v1::ReplicaStatus>>;

@@ -9,7 +9,7 @@ use rcon_proto::{
 use rcon_types::NodeId;
 
 use super::{
-    Standbys,
+    REMOVED, Standbys,
     slots::{awaits_image, users},
 };
 use crate::volumes::moves::mounting_template;
@@ -50,11 +50,13 @@ impl Standbys<'_> {
             ReplicationPhase::Ended | ReplicationPhase::InDoubt => ReplicaAction::Wait,
             // Its snapshots go with its volumes.
             _ if record.primary().is_none() && !record.wants_standby() && is_emptied => ReplicaAction::Discard,
+            _ if record.failure == REMOVED && record.standby() != Some(node) && is_disposable => ReplicaAction::Discard,
             _ if record.primary().is_none() || self.state.is_replication_unconfirmed(record) => ReplicaAction::Wait,
             // A volume that has lost its files must not replace the standby's.
             _ if record.standby() == Some(node) && self.copies(record).iter().any(|copy| self.state.is_copy_missing(copy)) => {
                 ReplicaAction::Wait
             }
+            _ if record.standby() == Some(node) && self.volumes_outside(record).next().is_some() => ReplicaAction::Wait,
             _ if record.standby() == Some(node) => ReplicaAction::Receive,
             _ if record.primary() != Some(node) && is_disposable && (image.is_some_and(stays_empty) || self.has_two_copies(record)) => {
                 ReplicaAction::Discard

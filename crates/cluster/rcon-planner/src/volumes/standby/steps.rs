@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rcon_proto::v1::{self, Failover, ReplicaAction, ReplicationPhase};
 use rcon_types::NodeId;
 
-use super::{GRACE_MS, Standbys, detached, slots::users, store, with_nodes};
+use super::{GRACE_MS, REMOVED, REMOVED_MS, Standbys, detached, slots::users, store, with_nodes};
 
 impl Standbys<'_> {
     /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`]. `None` while there is nothing to do, except for the
@@ -22,7 +22,8 @@ impl Standbys<'_> {
     }
 
     fn advance(self, record: &v1::Replication) -> Option<v1::EditVolumes> {
-        let primary = record.primary()?;
+        let is_expired = record.failure == REMOVED && self.has_lasted(record, REMOVED_MS);
+        let Some(primary) = record.primary() else { return is_expired.then(|| store(self.ended(record))) };
         let has_lost_copy =
             self.state.node(primary).is_none() || record.volumes.iter().any(|name| self.state.volume_copy(name, primary).is_some());
         if self.copies(record).is_empty() && has_lost_copy {
@@ -34,7 +35,8 @@ impl Standbys<'_> {
             _ if self.has_later_term(record) => Some(store(self.enter(record, ReplicationPhase::InDoubt))),
             ReplicationPhase::Active => self.supervise(record).or_else(|| {
                 let scrubbed = || record.awaits_scrub.then(|| self.after_scrub(record))?;
-                self.without_removed_volumes(record, primary).or_else(scrubbed).or_else(|| self.maintain(record, primary)).map(store)
+                let changed = self.without_removed_volumes(record, primary).or_else(|| self.convert_again(record, primary));
+                changed.or_else(scrubbed).or_else(|| self.maintain(record, primary)).map(store)
             }),
             ReplicationPhase::Converting => self.after_conversion(record).map(store),
             ReplicationPhase::HandingOver => self.after_hand_over(record),
@@ -79,7 +81,7 @@ impl Standbys<'_> {
         })
     }
 
-    /// Volumes that were removed after their services leave the record, and the standby goes with the last one. If the whole image has
+    /// Volumes that were removed after their services leave the record, and the standby goes a day after the last. If the image has
     /// disappeared instead, or a lost volume was forgotten, the standby stays.
     /// A copy that is not used yet and is not in the image is a new volume of the same name.
     fn without_removed_volumes(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {
@@ -89,10 +91,25 @@ impl Standbys<'_> {
         kept.volumes.retain(|name| image.live_volumes.contains(name) || is_used(name));
         let was_forgotten = self.copies(record).iter().any(|copy| copy.reset != 0);
         match kept.volumes.len() {
-            0 if image.term == record.term && !was_forgotten => Some(self.ended(record)),
+            0 if image.term == record.term && !was_forgotten && record.standby().is_none() => Some(self.ended(record)),
+            0 if image.term == record.term && !was_forgotten => Some(detached(&self.abandon(record, REMOVED))),
             0 => Some(detached(record)),
             count => (count < record.volumes.len()).then_some(kept),
         }
+    }
+
+    /// A volume that was removed and imported is a plain one. Its age or a task tells it from one whose removal is yet to be reported.
+    fn convert_again(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {
+        let is_new = |name: &String| self.state.reported_volume(name, primary).is_some_and(|volume| volume.created_ms > record.step_ms);
+        let is_wanted = |name: &String| users(self.state, record).any(|task| task.volumes.iter().any(|volume| volume.name == *name));
+        let is_due = self.volumes_outside(record).any(|name| is_new(name) || is_wanted(name)) && !self.lacks_copy(record);
+        is_due.then(|| self.enter(record, ReplicationPhase::Converting))
+    }
+
+    /// Those of its volumes that the primary's readable image lacks.
+    pub(super) fn volumes_outside(self, record: &v1::Replication) -> impl Iterator<Item = &String> {
+        let image = self.answer(record, ReplicaAction::Serve).filter(|image| image.term == record.term);
+        record.volumes.iter().filter(move |name| image.is_some_and(|image| !image.live_volumes.contains(name)))
     }
 
     fn maintain(self, record: &v1::Replication, primary: NodeId) -> Option<v1::Replication> {

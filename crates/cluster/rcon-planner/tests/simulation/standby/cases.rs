@@ -186,13 +186,34 @@ fn a_conversion_that_fails_leaves_a_plain_volume_and_labels_convert_it() {
 }
 
 #[test]
-fn the_standby_goes_with_a_volume_that_is_removed_after_its_service() {
+fn the_standby_goes_a_day_after_a_volume_that_is_removed_after_its_service() {
     let mut world = World::running(true);
     world.log.apply(vec![Op::RemoveService(world.log.service("web").id.clone())]);
     world.expect(&[], (1, 2));
     world.remove_volume(1);
-    world.expect(&[], (0, 0));
-    assert!(world.images().is_empty());
+    for expected in [&[2][..], &[2], &[]] {
+        world.expect(&[], (0, 0));
+        assert_eq!(world.images(), expected, "{}", world.describe());
+        world.log.now_ms += 43_200_000;
+    }
+}
+
+#[test]
+fn an_imported_volume_takes_the_place_of_a_removed_one_in_its_image() {
+    let mut world = World::running(true);
+    let old = world.record().unwrap().id;
+    world.log.change(ServiceChange::Update, database(true).with(|spec| spec.replicas = Some(0)).into());
+    world.expect(&[], (1, 2));
+    let files = world.node(1).host.volumes[VOLUME].files;
+    world.remove_volume(1);
+    world.expect(&[], (1, 2));
+    assert!(world.node(1).host.volumes.is_empty() && world.node(2).images[&old].status.newest.is_some(), "{}", world.describe());
+    let imported = Volume { files, is_imported: true, ..Volume::new(world.log.now_ms) };
+    world.node(1).host.volumes.insert(VOLUME.to_owned(), imported);
+    world.log.change(ServiceChange::Update, database(true).into());
+    world.expect(&[1], (1, 2));
+    world.expect_no_problem();
+    assert_eq!(world.record().unwrap().id, old);
 }
 
 #[test]
@@ -206,7 +227,7 @@ fn a_volume_that_is_removed_and_at_once_created_again_gets_a_new_standby() {
     world.forget_writes();
     world.log.create(database(true).into());
     world.expect(&[1], (1, 3));
-    assert!(world.record().unwrap().id != old && world.images() == [1, 3], "{}", world.describe());
+    assert!(world.record().unwrap().id != old && world.images() == [1, 2, 3], "{}", world.describe());
 }
 
 #[test]
