@@ -137,7 +137,9 @@ pub fn from_repository(
             snapshot[start..start + id.len()].copy_from_slice(&renamed);
         }
     }
-    let state = State::decode_snapshot(&snapshot).map_err(|error| broken(&error))?;
+    let mut snapshot = v1::StateSnapshot::decode(&snapshot[..]).map_err(|error| broken(&error))?;
+    snapshot.nodes.sort_by(|one, other| one.id.cmp(&other.id));
+    let state = State::from_snapshot(snapshot).map_err(|error| broken(&error))?;
     let mut cluster = state.cluster().cloned().unwrap_or_default();
     let kept = cluster.repository.get_or_insert_default();
     (kept.access, kept.state_key, cluster.epoch) = (repository.access, repository.state_key, epoch.max(cluster.epoch));
@@ -248,6 +250,18 @@ mod tests {
         assert_eq!(Vec::from_iter(state.volume_copies("data").map(|(node, _)| node)), [former_id]);
         let expected = v1::BackupRepository { since_ms: milliseconds(now()), is_restored: true, ..repository };
         assert_eq!(state.cluster().unwrap().repository, Some(expected));
+    }
+
+    #[test]
+    fn the_new_id_of_a_former_manager_may_sort_anywhere_among_the_nodes() {
+        let mut fixture = Fixture::new();
+        for number in 2..6 {
+            fixture.add_node(number, Role::Worker);
+        }
+        for _ in 0..20 {
+            let state = from_repository(&fixture.state, &description(9), "10.0.0.9:2377", Default::default(), now()).unwrap();
+            assert_eq!(state.node_count(), 6);
+        }
     }
 
     #[test]

@@ -35,13 +35,13 @@ impl Leader {
         self.schedule.start(self.now_ms)
     }
 
-    /// Lets time pass, and ends each run at once, with `error` if that is not empty. Returns the names of all but listings.
+    /// Lets time pass, and ends each run at once, with `error` if that is not empty. Returns the names of all but listings and images.
     fn after(&mut self, time_ms: u64, error: &str) -> Vec<String> {
         self.now_ms += time_ms;
         let mut names = Vec::new();
         while let runs @ [_, ..] = &self.start()[..] {
             for (key, unit, _) in runs {
-                names.extend((unit.work != Work::List).then(|| unit.name()));
+                names.extend((!matches!(unit.work, Work::List | Work::Image(_))).then(|| unit.name()));
                 let stored = if unit.work == Work::List { self.stored.clone() } else { Vec::new() };
                 let outcome = if error.is_empty() { Ok(stored) } else { Err(error.to_owned()) };
                 self.schedule.finish(&self.cluster.log.state, key, outcome, self.now_ms);
@@ -149,6 +149,38 @@ fn the_copy_of_a_node_that_is_down_gets_late_without_a_run() {
         assert_eq!(leader.after(HOUR_MS, ""), ["the cluster's state"]);
     }
     assert_eq!(leader.problems(), [format!("{FAILING}: data on h1 (last success 3 hours ago): node down")]);
+}
+
+#[test]
+fn the_bound_directory_of_a_global_service_is_reported_unless_its_backups_are_off() {
+    let source = Some(v1::mount::Source::Bind(v1::BindMount { source: "/srv/logs".into(), ..Default::default() }));
+    let spec = global().container(|container| container.mounts.push(v1::Mount { target: "/logs".into(), source, ..Default::default() }));
+    let mut leader = Leader::of(Cluster::running(1, spec.clone()));
+    leader.after(0, "");
+    assert_eq!(leader.problems(), ["Some data is not backed up: /srv/logs on the nodes of web"]);
+    leader.cluster.update(labelled(spec, BACKUP_LABEL, "off"));
+    leader.after(0, "");
+    assert!(leader.problems().is_empty());
+}
+
+#[test]
+fn a_prune_runs_alone_and_holds_nothing_up_while_it_waits() {
+    let mut leader = Leader::of(Cluster::new(1));
+    leader.after(0, "");
+    // Ends a run, asks for others, and returns the keys of those that begin.
+    let mut step = |ended: &str, requested: &[&str]| {
+        leader.schedule.finish(&leader.cluster.log.state, ended, Ok(Vec::new()), leader.now_ms);
+        for key in requested {
+            leader.schedule.request(key);
+        }
+        Vec::from_iter(leader.start().into_iter().map(|(key, ..)| key)).join(" ")
+    };
+    assert_eq!(step("", &["check"]), "check");
+    assert_eq!(step("", &["prune", "state"]), "state");
+    assert_eq!(step("check", &[]), "");
+    assert_eq!(step("state", &[]), "prune");
+    assert_eq!(step("", &["state"]), "");
+    assert_eq!(step("prune", &[]), "state");
 }
 
 #[test]

@@ -217,3 +217,11 @@ fn a_global_services_volume_that_is_younger_than_its_hosts_backup_is_restored_on
     cluster.put_volume(1, "data", VolumeContent::Data);
     assert!(describe(&cluster, &earlier, &lost()).is_empty());
 }
+
+#[test]
+fn a_global_services_volume_of_a_host_without_a_namesake_is_named() {
+    let cluster = Cluster::running(1, global().volume("local"));
+    let backups = [1, 2].map(|host| StoredBackup { owner: format!("web.h{host}"), ..backup(&cluster, "data", host, 10) });
+    let warnings = Restorer { state: &cluster.log.state, request: &lost(), backups: &backups, views: &[] }.warnings(&[]);
+    assert!(matches!(&warnings[..], [only] if only.contains("restore data --from web.h2 --as NAME")), "{warnings:?}");
+}

@@ -98,19 +98,24 @@ async fn back_up(shared: &Shared, asked: &v1::BackUpRequest) -> Result<v1::Store
 
 async fn check(shared: &Shared, all: bool) -> Result<v1::DataOutcome, Failure> {
     prepare(shared).await?;
+    // If damage makes it fail, the check says more.
+    let pruned = require(shared, "prune").await;
     shared.backups.checks_all.fetch_or(all, Ordering::Relaxed);
     require(shared, "check").await?;
-    Ok(v1::DataOutcome { damage: settings::stored(&shared.replica.state())?.damage.clone(), ..Default::default() })
+    let damage = settings::stored(&shared.replica.state())?.damage.clone();
+    if damage.is_empty() {
+        pruned?;
+    }
+    Ok(v1::DataOutcome { damage, ..Default::default() })
 }
 
-/// Makes the schedule current, and refuses to change the repository of a cluster that still runs.
+/// Makes the schedule current, and refuses to change the repository of a cluster that may still run.
 async fn prepare(shared: &Shared) -> Result<(), Failure> {
     settings::stored(&shared.replica.read().await?)?;
     shared.backups.schedule.locked().refresh(&shared.replica.state());
     require(shared, "list").await?;
-    if shared.backups.schedule.locked().is_rehearsal {
-        let failure = Failure::new(FailureKind::FailedPrecondition, "this cluster is restored, and the original still uses the repository");
-        return Err(failure.hint("`rconctl status` says what to do"));
+    if !shared.backups.schedule.locked().is_active() {
+        return Err(settings::may_be_rehearsal());
     }
     Ok(())
 }

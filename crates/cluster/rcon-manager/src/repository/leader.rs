@@ -23,23 +23,25 @@ const CHECK_PARTS: u32 = 30;
 /// Runs until it is dropped, which ends its runs.
 pub async fn run(shared: Arc<Shared>) {
     *shared.backups.schedule.locked() = Schedule::default();
-    let (mut runs, mut since_ms, mut fingerprint) = (JoinSet::<(String, _)>::new(), None, None);
+    let (mut runs, mut since_ms, mut fingerprint, mut revision) = (JoinSet::<(String, _)>::new(), None, None, None);
     loop {
-        let ended = tokio::select! {
-            Some(ended) = runs.join_next() => ended.ok(),
-            _ = timeout(limits::BEAT, shared.backups.requested.notified()) => None,
+        let (ended, is_beat) = tokio::select! {
+            Some(ended) = runs.join_next() => (ended.ok(), false),
+            requested = timeout(limits::BEAT, shared.backups.requested.notified()) => (None, requested.is_err()),
         };
         let (mut schedule, state) = (shared.backups.schedule.locked(), shared.replica.state());
-        schedule.refresh(&state);
         let current_ms = settings::stored(&state).ok().map(|repository| repository.since_ms);
         if std::mem::replace(&mut since_ms, current_ms) != current_ms {
             runs = JoinSet::new();
         } else if let Some((key, outcome)) = ended {
             schedule.finish(&state, &key, outcome, now_ms());
         }
-        let current = current_ms.map(|_| crate::backups::plan::fingerprint(&state));
-        if current != fingerprint {
-            (fingerprint, schedule.changed_ms) = (current, now_ms());
+        if revision.replace(state.revision()) != Some(state.revision()) || !is_beat {
+            schedule.refresh(&state);
+            let current = current_ms.map(|_| crate::backups::plan::fingerprint(&state));
+            if current != fingerprint {
+                (fingerprint, schedule.changed_ms) = (current, now_ms());
+            }
         }
         for (key, unit, limit_ms) in schedule.start(now_ms()) {
             let shared = Arc::clone(&shared);
@@ -88,8 +90,17 @@ async fn perform(shared: &Shared, unit: Unit, limit_ms: u64) -> Result<Vec<v1::S
     let source = match unit.work {
         Work::List => return list_own(shared).await,
         Work::Check => return Box::pin(check(shared)).await.map(|()| Vec::new()),
-        Work::Image(is_local) if Box::pin(fetch_image(shared, &backups[0].name, is_local)).await? => Source::Image(true),
-        Work::Image(_) | Work::Blocked(_) | Work::Skipped(_) => return Ok(Vec::new()),
+        Work::Prune => {
+            let stored = list_own(shared).await?;
+            let expired = backups::expired(&shared.replica.state(), &stored, now_ms());
+            return run_on(shared, node, Task::Maintain(v1::MaintainTask { expired, part: 0, parts: 0 })).await.map(|_| Vec::new());
+        }
+        Work::Image(is_local) => {
+            let Some(pinned) = Box::pin(fetch_image(shared, &backups[0].name, is_local)).await? else { return Ok(Vec::new()) };
+            backups[0].name = pinned;
+            Source::Image(true)
+        }
+        Work::Blocked(_) | Work::Skipped(_) => return Ok(Vec::new()),
         Work::State => Source::State(sealed(shared.replica.read().await?).await?.into()),
         Work::Read(source) => source,
         Work::Snapshot(image_id) => {
@@ -113,29 +124,40 @@ async fn sealed(state: State) -> Result<Vec<u8>, Failure> {
     Ok(off_runtime(move || rcon_identity::lock::seal_with(&key, rcon_proto::repository::STATE_SEAL, &packed)).await??)
 }
 
-/// Whether only nodes have the image. This node has it then, as managers keep such images.
-async fn fetch_image(shared: &Shared, image: &str, is_local: bool) -> Result<bool, Failure> {
+/// The image with its digest, if only nodes have it. This node has it then, as managers keep such images.
+async fn fetch_image(shared: &Shared, image: &str, is_local: bool) -> Result<Option<String>, Failure> {
     let mut images = ImagesClient::new(shared.daemon()?);
+    let pinned = match image_on_nodes(shared, image).await {
+        _ if is_local => image.to_owned(),
+        Ok(Some(found)) if found.is_local_build => match found.reference.rsplit_once('@') {
+            Some((_, digest)) if !image.contains('@') => format!("{image}@{digest}"),
+            _ => image.to_owned(),
+        },
+        other => return other.map(|_| None),
+    };
+    images.keep_copy(v1::PinnedImage { image: pinned.clone() }).await.map(|_| Some(pinned)).map_err(status_to_failure)
+}
+
+/// What the nodes have under a name.
+pub(super) async fn image_on_nodes(shared: &Shared, image: &str) -> Result<Option<v1::ResolveImageResponse>, Failure> {
     let request = v1::ResolveImageRequest { image: image.to_owned(), search: v1::ImageSearch::Nodes.into(), ..Default::default() };
-    match images.resolve(request).await.map(|found| found.get_ref().is_local_build).map_err(status_to_failure) {
-        Ok(false) if !is_local => Ok(false),
-        Err(failure) if !is_local && failure.kind == FailureKind::NotFound => Ok(false),
-        Err(failure) if !is_local => Err(failure),
-        _ => images.keep_copy(v1::PinnedImage { image: image.to_owned() }).await.map(|_| true).map_err(status_to_failure),
+    let mut images = ImagesClient::new(shared.daemon()?);
+    match Box::pin(images.resolve(request)).await.map_err(status_to_failure) {
+        Err(failure) if failure.kind == FailureKind::NotFound => Ok(None),
+        found => found.map(|found| Some(found.into_inner())),
     }
 }
 
 async fn check(shared: &Shared) -> Result<(), Failure> {
-    let (reads_all, is_active) = (shared.backups.checks_all.swap(false, Ordering::Relaxed), shared.backups.schedule.locked().is_active());
-    let stored = if is_active { list_own(shared).await? } else { Vec::new() };
-    let (expired, parts) = (backups::expired(&shared.replica.state(), &stored, now_ms()), if reads_all { 1 } else { CHECK_PARTS });
-    let task = v1::MaintainTask { expired, part: (now_ms() / DAY_MS) as u32 % parts + 1, parts };
+    let reads_all = shared.backups.checks_all.swap(false, Ordering::Relaxed);
+    let parts = if reads_all { 1 } else { CHECK_PARTS };
+    let task = v1::MaintainTask { expired: Vec::new(), part: (now_ms() / DAY_MS) as u32 % parts + 1, parts };
     let damage = one_line(&run_on(shared, shared.identity.node_id(), Task::Maintain(task)).await?.damage);
     let record = |state: &State| {
         let old = settings::stored(state)?.clone();
         // A sound part says nothing about damage in another.
         let damage = if damage.is_empty() && !reads_all { old.damage.clone() } else { damage.clone() };
-        let repository = Some(v1::BackupRepository { checked_ms: now_ms(), damage, is_restored: old.is_restored && !is_active, ..old });
+        let repository = Some(v1::BackupRepository { checked_ms: now_ms(), damage, is_restored: false, ..old });
         let cluster = state.cluster().map(|cluster| v1::Cluster { repository, ..cluster.clone() });
         Ok(cluster.map(|cluster| Change::new(vec![v1::op::Op::PutCluster(cluster)]).relying_on(ObjectKey::Cluster)))
     };

@@ -3,10 +3,10 @@
 use futures::{StreamExt, stream};
 use rcon_planner::backups::restore::{Restore, Restorer, images};
 use rcon_proto::v1::{self, data_task::Task};
-use rcon_rpc::v1::images_client::ImagesClient;
+use rcon_rpc::{status_to_failure, v1::images_client::ImagesClient};
 use rcon_types::Failure;
 
-use super::{list, run_on};
+use super::{leader::image_on_nodes, list, run_on};
 use crate::{replication, services::volumes, shared::Shared};
 
 /// A download that fails is an error once the others have ended, so `failures` has only what another attempt would not bring back.
@@ -24,11 +24,13 @@ pub(super) async fn restore(shared: &Shared, request: &v1::RestoreVolumesRequest
             !state.nodes().any(is_awaited)
         };
         let _ = tokio::time::timeout(crate::limits::VOLUME_REPORT_DEADLINE, shared.replica.revision().wait_for(has_reported)).await;
-        Box::pin(restore_images(shared, &backups, &mut answer)).await?;
+        Box::pin(restore_images(shared, &backups, request.at_ms, &mut answer)).await?;
     }
     let state = shared.replica.read().await?;
     let views = replication::list(shared, &state, "").await?;
-    let (restores, failures) = Restorer { state: &state, request, backups: &backups, views: &views }.plan()?;
+    let restorer = Restorer { state: &state, request, backups: &backups, views: &views };
+    let (restores, failures) = restorer.plan()?;
+    answer.warnings = restorer.warnings(&restores);
     answer.failures.extend(failures.into_iter().map(|failure| format!("{}; {}", failure.message, failure.hint.unwrap_or_default())));
     let downloads = Vec::from_iter(restores.iter().map(|restore| rcon_spawn::boxed(carry_out(shared, restore))));
     for restored in rcon_spawn::boxed(stream::iter(downloads).buffer_unordered(state.node_count()).collect::<Vec<_>>()).await {
@@ -40,19 +42,33 @@ pub(super) async fn restore(shared: &Shared, request: &v1::RestoreVolumesRequest
 }
 
 /// Loads the images that no node has on this manager, from which the other nodes fetch them.
-async fn restore_images(shared: &Shared, backups: &[v1::StoredBackup], answer: &mut v1::RestoredVolumes) -> Result<(), Failure> {
+async fn restore_images(
+    shared: &Shared,
+    backups: &[v1::StoredBackup],
+    at_ms: u64,
+    answer: &mut v1::RestoredVolumes,
+) -> Result<(), Failure> {
     let (state, mut client, node) = (shared.replica.read().await?, ImagesClient::new(shared.daemon()?), shared.identity.node_id());
     let needed = Vec::from_iter(state.services().filter_map(|(_, own)| own.spec.as_ref()?.task.as_ref()).flat_map(v1::TaskSpec::images));
+    let own = shared.identity.cluster_id().to_string();
     for (image, is_local) in images(&state) {
-        let backup = backups.iter().rfind(|backup| backup.kind() == v1::BackupKind::Image && backup.name == image);
-        let matters = backup.is_some() || (is_local && needed.contains(&image));
-        if matters && Box::pin(client.keep_copy(v1::PinnedImage { image: image.to_owned() })).await.is_err() {
-            if let Some(backup) = backup {
-                let task = v1::RestoreTask { backups: vec![backup.clone()], ..Default::default() };
-                answer.volumes.extend(Box::pin(carry_out(shared, &Restore { node, task, lost: Vec::new() })).await?.volumes);
-            } else {
-                answer.failures.push(format!("image {image} has no backup; build it, and deploy its service again"));
-            }
+        // The image of a tag is stored with the digest that it had.
+        let had_tag = |backup: &v1::StoredBackup| {
+            backup.name.split('@').next() == Some(image) && backup.cluster_id == own && (at_ms == 0 || backup.taken_ms <= at_ms)
+        };
+        let backup = backups.iter().rfind(|backup| backup.kind() == v1::BackupKind::Image && (backup.name == image || had_tag(backup)));
+        if (backup.is_none() && !(is_local && needed.contains(&image))) || image_on_nodes(shared, image).await?.is_some() {
+            continue;
+        }
+        let Some(backup) = backup else {
+            answer.failures.push(format!("image {image} has no backup; build it, and deploy its service again"));
+            continue;
+        };
+        let task = v1::RestoreTask { backups: vec![backup.clone()], ..Default::default() };
+        answer.volumes.extend(Box::pin(carry_out(shared, &Restore { node, task, lost: Vec::new() })).await?.volumes);
+        if backup.name != image {
+            let tag = v1::TagRequest { image: backup.name.clone(), reference: image.to_owned() };
+            Box::pin(client.tag(tag)).await.map_err(status_to_failure)?;
         }
     }
     Ok(())

@@ -38,13 +38,25 @@ pub fn changed(
 ) -> Result<Option<v1::BackupRepository>, Failure> {
     let (interval_ms, keep_days) = old.as_ref().map_or((DAY_MS / 24, 30), |old| (old.interval_ms, old.keep_days));
     let (interval_ms, keep_days) = (asked.interval_ms.unwrap_or(interval_ms), asked.keep_days.unwrap_or(keep_days));
-    let Some(v1::BackupRepository { access, state_key, .. }) = connected else {
-        let kept = old.map(|old| v1::BackupRepository { interval_ms, keep_days, ..old });
-        return if asked.login.is_some() { Ok(None) } else { kept.map(Some).ok_or_else(not_set) };
+    let base = match connected {
+        Some(v1::BackupRepository { access, state_key, .. }) => {
+            let same = old.filter(|old| old.access.as_ref().map(|old| &old.id) == access.as_ref().map(|new| &new.id));
+            v1::BackupRepository { access, state_key, ..same.unwrap_or(v1::BackupRepository { since_ms: now_ms, ..Default::default() }) }
+        }
+        None if asked.login.is_some() => return Ok(None),
+        None => old.ok_or_else(not_set)?,
     };
-    let same = old.filter(|old| old.access.as_ref().map(|old| &old.id) == access.as_ref().map(|new| &new.id));
-    let base = same.unwrap_or(v1::BackupRepository { since_ms: now_ms, ..Default::default() });
-    Ok(Some(v1::BackupRepository { access, state_key, interval_ms, keep_days, ..base }))
+    // A shorter wait could miss the original's next backup.
+    if base.is_restored && interval_ms < base.interval_ms {
+        return Err(may_be_rehearsal());
+    }
+    Ok(Some(v1::BackupRepository { interval_ms, keep_days, ..base }))
+}
+
+pub(super) fn may_be_rehearsal() -> Failure {
+    let hint = "wait for one and a half intervals without a backup of the original, or set another repository; if the original is gone, \
+                run `rconctl swarm update --backup-repo ''`, and set this one again";
+    Failure::new(FailureKind::FailedPrecondition, "this cluster is restored, and the original may still use the repository").hint(hint)
 }
 
 /// Without its credentials and keys.
@@ -82,6 +94,8 @@ mod tests {
         assert_eq!((first.interval_ms, first.keep_days, first.since_ms), (3_600_000, 30, 5));
         let old = Some(v1::BackupRepository { is_restored: true, checked_ms: 6, keep_days: 7, ..first });
         assert_eq!(changed(old.clone(), &login, connected("a"), 9).unwrap(), old);
+        let shorter = v1::RepositoryUpdate { interval_ms: Some(10_000), ..Default::default() };
+        assert_eq!(changed(old.clone(), &shorter, None, 9), Err(may_be_rehearsal()));
         let other = changed(old.clone(), &login, connected("b"), 9).unwrap().unwrap();
         assert_eq!((other.since_ms, other.is_restored, other.checked_ms, other.keep_days), (9, false, 0, 7));
         assert_eq!(changed(old, &login, None, 9).unwrap(), None);

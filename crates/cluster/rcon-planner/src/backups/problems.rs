@@ -28,7 +28,8 @@ impl Schedule {
         let mut found: BTreeMap<Text, Vec<(String, &str)>> = BTreeMap::new();
         for (unit, progress) in self.units.iter().filter_map(|(key, unit)| Some((unit, self.progress.get(key)?))) {
             let ((last_ms, period_ms), margin_ms) = (self.timing(unit), (self.repository.interval_ms / 4).max(10_000));
-            let (text, allowed_ms) = if unit.work == Work::Check { (UNCHECKED, 3 * DAY_MS) } else { (LATE, 2 * period_ms + margin_ms) };
+            let (text, allowed_ms) =
+                if matches!(unit.work, Work::Check | Work::Prune) { (UNCHECKED, 3 * DAY_MS) } else { (LATE, 2 * period_ms + margin_ms) };
             // A new leader, or a slot that has come back, gets the margin for its first attempt.
             let is_late = progress.due_ms.is_some_and(|due_ms| {
                 let since_ms = last_ms.or((text == LATE).then_some(due_ms)).unwrap_or(0).max(self.repository.since_ms);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
     backups::RESTORING_LABEL,
+    binds::is_path,
     v1::{self, BackupKind, StoredBackup, VolumeCopy},
 };
 use rcon_rules::backup::Choice;
@@ -83,6 +84,33 @@ impl<'a> Restorer<'a> {
         Ok(plan)
     }
 
+    /// What these restores do not bring back.
+    #[must_use]
+    pub fn warnings(self, restores: &[Restore]) -> Vec<String> {
+        let (state, mut warnings) = (self.state, BTreeSet::new());
+        for copy in restores.iter().flat_map(|restore| &restore.lost) {
+            let (name, old) = (&copy.name, copy.node());
+            let slots =
+                state.claims_on(name, old).filter_map(|claim| Some(of_slot(state, mounting_template(state, claim)?, claim.slot, old)));
+            let mounts: Vec<_> = slots.flatten().filter(|mount| mount.name == *name).collect();
+            if old.and_then(|old| state.replication_of(name, old)).is_some() && mounts.iter().all(|mount| mount.standby.is_none()) {
+                warnings.insert(format!("`{name}` returns without a size or a standby; run `rconctl volume replicate {name}` again"));
+            } else if !is_path(name) && mounts.iter().any(|mount| mount.is_bind) {
+                warnings.insert(format!("`{name}` returns as a plain volume, and not in the directory that its options name"));
+            }
+        }
+        let hosts: BTreeSet<&str> = state.nodes().filter_map(|(id, _)| hostname(state, id)).collect();
+        for backup in self.backups.iter().filter(|backup| self.request.lost && self.is_own(backup)) {
+            let StoredBackup { name, owner, hostname: host, .. } = backup;
+            let spec = owner.strip_suffix(host.as_str()).and_then(|service| state.spec_named(service.strip_suffix('.')?));
+            if spec.is_some_and(|spec| spec.mode().is_global()) && !hosts.contains(host.as_str()) {
+                let command = format!("rconctl volume restore {name} --from {owner} --as NAME");
+                warnings.insert(format!("`{name}` of {owner} is not restored, as no node has that host name; run `{command}`"));
+            }
+        }
+        Vec::from_iter(warnings)
+    }
+
     /// A global service has no claims. A node has lost its volume if that is absent, or was created empty after the host's last backup.
     fn global_volumes(self, plan: &mut Plan) {
         let state = self.state;
@@ -91,17 +119,13 @@ impl<'a> Restorer<'a> {
             for (id, node) in state.nodes().filter(|(id, _)| !is_down(state, *id)) {
                 let owner = format!("{}.{}", template.service_name, hostname(state, id).unwrap_or_default());
                 for volume in of_slot(state, template, 0, Some(id)) {
-                    let is_its =
-                        |backup: &&StoredBackup| self.is_own(backup) && backup.owner == owner && backup.kind() == BackupKind::Files;
-                    let series = Vec::from_iter(self.backups_of(&volume.name).filter(is_its));
+                    let series =
+                        Vec::from_iter(self.backups_of(&volume.name).filter(|backup| self.is_own(backup) && backup.owner == owner));
                     let found = state.reported_volume(&volume.name, id).filter(|found| found.has_data());
                     let created_ms = found.map_or(node.created_ms, |found| if found.imported { 0 } else { found.created_ms });
                     let is_lost = series.last().is_some_and(|newest| newest.taken_ms < created_ms);
-                    match series
-                        .iter()
-                        .rfind(|backup| is_lost && is_in_time(backup, self.request.at_ms))
-                        .map(|backup| self.in_place(backup, id, &[]))
-                    {
+                    let backup = series.iter().rfind(|backup| is_lost && is_in_time(backup, self.request.at_ms));
+                    match backup.map(|backup| refuse_dump(backup).and_then(|()| self.in_place(backup, id, &[]))) {
                         Some(Ok(restore)) => plan.0.push(restore),
                         refused => plan.1.extend(refused.and_then(Result::err)),
                     }
@@ -132,9 +156,8 @@ impl<'a> Restorer<'a> {
         let (state, name) = (self.state, &backup.name);
         if !self.request.new_name.is_empty() {
             return self.new_volume(backup, &self.request.new_name, plan);
-        } else if backup.kind() == BackupKind::Dump {
-            return refuse(format!("the backup of `{name}` is a dump"), "restore it with --as NAME, and load that volume's file `dump`");
         }
+        refuse_dump(backup)?;
         let copies: Vec<&VolumeCopy> = current_copies(state, name).collect();
         let copy = copies.iter().find(|copy| copies.len() == 1 || self.is_of(backup, copy)).and_then(|copy| Some((copy.node()?, *copy)));
         // The volumes of a global service have no record.
@@ -305,6 +328,15 @@ impl<'a> Restorer<'a> {
 fn prefer(backups: &mut Vec<&StoredBackup>, is_preferred: impl Fn(&StoredBackup) -> bool) {
     if backups.iter().any(|backup| is_preferred(backup)) {
         backups.retain(|backup| is_preferred(backup));
+    }
+}
+
+fn refuse_dump(backup: &StoredBackup) -> Result<(), Failure> {
+    let message = format!("the backup of `{}` of {} is a dump", backup.name, backup.owner);
+    if backup.kind() == BackupKind::Dump {
+        refuse(message, "restore it with --as NAME, and load that volume's file `dump`")
+    } else {
+        Ok(())
     }
 }
 

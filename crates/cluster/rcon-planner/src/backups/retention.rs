@@ -18,7 +18,8 @@ pub fn expired(state: &State, stored: &[v1::StoredBackup], now_ms: u64) -> Vec<S
     let Some((id, repository)) = state.cluster_id().zip(state.cluster().and_then(|own| own.repository.as_ref())) else { return Vec::new() };
     let (id, days, needed) = (id.to_string(), u64::from(repository.keep_days), images(state));
     let (mut kept, mut expired) = (BTreeMap::<_, [BTreeSet<u64>; 3]>::new(), Vec::new());
-    for backup in stored.iter().rev().filter(|backup| backup.cluster_id == id && backup.taken_ms <= now_ms) {
+    for backup in stored.iter().rev().filter(|backup| backup.cluster_id == id && backup.epoch <= state.epoch() && backup.taken_ms <= now_ms)
+    {
         let rules = [(backup.taken_ms, RECENT), (backup.taken_ms / HOUR_MS, RECENT), (backup.taken_ms / DAY_MS, days)];
         let mut stays = false;
         for (periods, (period, limit)) in kept.entry(backup.series()).or_default().iter_mut().zip(rules) {

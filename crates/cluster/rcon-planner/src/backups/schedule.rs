@@ -18,17 +18,19 @@ const STATE_DELAY_MS: u64 = 15_000;
 /// The units of a cluster with their outcomes. Times are compared by their distance, so a clock that is set back suspends nothing.
 #[derive(Default)]
 pub struct Schedule {
-    /// The units by their keys, which include `list`, `check` and `state`. Empty while there is no repository.
+    /// The units by their keys, which include `list`, `prune`, `check` and `state`. Empty while there is no repository.
     pub units: BTreeMap<String, Unit>,
     /// The newest backup of each series, with the leader's time for it. It has no id if there was nothing to store.
     pub newest: BTreeMap<Series, (u64, v1::StoredBackup)>,
     /// When the state last changed in a way that calls for a backup.
     pub changed_ms: u64,
     /// Whether this cluster is restored, and the original still makes backups.
-    pub is_rehearsal: bool,
+    pub(super) is_rehearsal: bool,
     pub(super) repository: v1::BackupRepository,
     pub(super) progress: BTreeMap<String, Progress>,
     listed_ms: Option<u64>,
+    /// A new leader takes the time of the last check.
+    pruned_ms: u64,
 }
 
 #[derive(Default)]
@@ -50,7 +52,7 @@ impl Schedule {
     pub fn refresh(&mut self, state: &State) {
         let Some(repository) = state.cluster().and_then(|cluster| cluster.repository.clone()) else { return *self = Self::default() };
         if repository.since_ms != self.repository.since_ms {
-            *self = Self::default();
+            *self = Self { pruned_ms: repository.checked_ms.max(repository.since_ms), ..Self::default() };
         }
         (self.units, self.repository) = (units::all(state, |backup| self.newest.contains_key(&backup.series())), repository);
         self.progress.retain(|key, progress| progress.run.is_some() || self.units.contains_key(key));
@@ -85,15 +87,13 @@ impl Schedule {
             }
         }
         waiting.sort_by_key(|(order, ..)| *order);
+        let mut running: Vec<Unit> = self.progress.values().filter_map(|progress| Some(progress.run.as_ref()?.1.clone())).collect();
         let mut started = Vec::new();
         for (_, key, unit) in waiting {
-            // A long backup must not hold up that of the state.
-            let is_bulk = |unit: &Unit| !matches!(unit.work, Work::State | Work::List | Work::Check);
-            let running = self.progress.values().filter_map(|progress| Some(&progress.run.as_ref()?.1)).filter(|other| is_bulk(other));
-            let conflicts = |other: &Unit| other.nodes == unit.nodes || other.nodes.iter().any(|node| unit.nodes.contains(node));
-            if is_bulk(unit) && running.enumerate().any(|(position, other)| position + 1 == MAX_RUNS || conflicts(other)) {
+            if !may_join(unit, &running) {
                 continue;
             }
+            running.push(unit.clone());
             let progress = self.progress.entry(key.clone()).or_default();
             (progress.run, progress.is_awaited) = (Some((now_ms, unit.clone())), std::mem::take(&mut progress.is_requested));
             let limit_ms = match unit.work {
@@ -116,17 +116,20 @@ impl Schedule {
             return;
         };
         (progress.failures, progress.failed_ms, progress.due_ms) = (0, 0, None);
+        if unit.work == Work::Prune {
+            self.pruned_ms = began_ms;
+        }
         if unit.work != Work::List {
             return self.newest.extend(unit.backups.into_iter().chain(stored).map(|backup| (backup.series(), (began_ms, backup))));
         }
         let is_of_original = |backup: &v1::StoredBackup| backup.epoch != state.epoch() && backup.taken_ms > self.repository.since_ms;
         (self.is_rehearsal, self.listed_ms) = (self.repository.is_restored && stored.iter().any(is_of_original), Some(began_ms));
-        for backup in stored.into_iter().rev().filter(|backup| backup.taken_ms <= now_ms) {
+        for backup in stored.into_iter().rev().filter(|backup| backup.taken_ms <= now_ms && backup.epoch <= state.epoch()) {
             self.newest.entry(backup.series()).or_insert((backup.taken_ms, backup));
         }
     }
 
-    /// Whether scheduled runs may change the repository. A restored cluster first gives the original the time for a backup.
+    /// Whether runs may change the repository. A restored cluster first gives the original the time for a backup.
     #[must_use]
     pub fn is_active(&self) -> bool {
         let v1::BackupRepository { is_restored, since_ms, interval_ms, .. } = self.repository;
@@ -139,7 +142,9 @@ impl Schedule {
         match unit.work {
             Work::List => (self.listed_ms, if self.repository.is_restored { self.repository.interval_ms / 4 } else { DAY_MS }),
             Work::Check => (Some(self.repository.checked_ms).filter(|time_ms| *time_ms != 0), DAY_MS),
-            Work::Image(_) => (oldest, DAY_MS),
+            Work::Prune => (Some(self.pruned_ms), DAY_MS),
+            // A tag may move at any time.
+            Work::Image(_) if unit.backups.iter().all(|backup| backup.name.contains('@')) => (oldest, DAY_MS),
             _ => (oldest, self.repository.interval_ms),
         }
     }
@@ -160,4 +165,14 @@ impl Schedule {
             _ => is_old,
         }
     }
+}
+
+/// Whether a run may begin beside these.
+fn may_join(unit: &Unit, running: &[Unit]) -> bool {
+    // A long backup must not hold up that of the state.
+    let is_bulk = |unit: &Unit| !matches!(unit.work, Work::State | Work::List | Work::Check);
+    let conflicts = |other: &Unit| other.nodes == unit.nodes || other.nodes.iter().any(|node| unit.nodes.contains(node));
+    let mut bulk = running.iter().filter(|other| is_bulk(unit) && is_bulk(other)).enumerate();
+    running.iter().all(|other| unit.work != Work::Prune && other.work != Work::Prune)
+        && !bulk.any(|(position, other)| position + 1 == MAX_RUNS || conflicts(other))
 }

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::{binds::is_runtime_path, convert::id_bytes, seeds::is_seed, v1};
+use rcon_proto::{
+    binds::{is_runtime_path, tracked_path},
+    convert::id_bytes,
+    seeds::is_seed,
+    v1,
+};
 use rcon_rules::backup::Choice;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
@@ -23,7 +28,9 @@ pub enum Work {
     State,
     /// Lists the repository.
     List,
-    /// Applies the retention, and reads data back.
+    /// Deletes expired backups and unused data. It runs alone, as it could mark old data that a backup uses again.
+    Prune,
+    /// Reads data back.
     Check,
     /// Nothing can be done, for this reason, and the backup gets late.
     Blocked(String),
@@ -33,7 +40,8 @@ pub enum Work {
 
 /// What is said of data without a choice.
 pub(super) const UNCHOSEN: &str = "Add `x-rcon: {backup: pause}` to the volume or its service, or `{backup: {command: …}}` for a dump, \
-                                   or `{backup: off}`. External storage cannot be paused. Remove a volume that no service needs.";
+                                   or `{backup: off}`. External storage cannot be paused, and a global service needs named volumes. \
+                                   Remove a volume that no service needs.";
 
 /// Data that is backed up at one moment, or other work on the repository.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,6 +60,7 @@ impl Unit {
     pub fn name(&self) -> String {
         let names: Vec<&str> = self.backups.iter().map(|backup| backup.name.as_str()).collect();
         match (&self.work, self.backups.first()) {
+            (Work::Prune, _) => "the deletion of expired backups".to_owned(),
             (_, None) => "the repository".to_owned(),
             (Work::State, _) => "the cluster's state".to_owned(),
             (Work::Image(_), Some(image)) => format!("image {}", image.name),
@@ -85,9 +94,16 @@ pub(super) fn all(state: &State, has_series: impl Fn(&v1::StoredBackup) -> bool)
     let base = v1::StoredBackup { cluster_id, epoch: state.epoch(), ..Default::default() };
     let backup = |kind: BackupKind, name: &str| v1::StoredBackup { kind: kind.into(), name: name.to_owned(), ..base.clone() };
     let own = |key: &str, work, backups| (key.to_owned(), Unit { work, nodes: Vec::new(), backups });
-    let mut units = BTreeMap::from([own("list", Work::List, Vec::new()), own("check", Work::Check, Vec::new())]);
+    let upkeep = [("list", Work::List), ("prune", Work::Prune), ("check", Work::Check)];
+    let mut units = BTreeMap::from(upkeep.map(|(key, work)| own(key, work, Vec::new())));
     units.extend([own("state", Work::State, vec![backup(BackupKind::State, "")])]);
-    units.extend(images(state).into_iter().map(|(name, is_local)| own(name, Work::Image(is_local), vec![backup(BackupKind::Image, name)])));
+    for (name, is_local) in images(state) {
+        units.extend([own(&format!("image {name}"), Work::Image(is_local), vec![backup(BackupKind::Image, name)])]);
+    }
+    for (service, path) in unnamed_global_data(state) {
+        let files = v1::StoredBackup { hostname: format!("the nodes of {service}"), ..backup(BackupKind::Files, &path) };
+        units.extend([own(&format!("unnamed {service} {path}"), Work::Skipped(UNCHOSEN.to_owned()), vec![files])]);
+    }
     for (node, copy) in copies(state) {
         let files =
             v1::StoredBackup { owner: owner(state, &copy), hostname: copy.hostname.clone(), ..backup(BackupKind::Files, &copy.name) };
@@ -102,15 +118,28 @@ pub(super) fn all(state: &State, has_series: impl Fn(&v1::StoredBackup) -> bool)
     units
 }
 
-/// The pinned images of services and of their rollbacks, each with whether it is known that no registry has it.
+/// The images of services and of their rollbacks, each with whether it is known that no registry has it.
 pub fn images(state: &State) -> BTreeMap<&str, bool> {
     let mut images = BTreeMap::new();
     for spec in state.services().flat_map(|(_, service)| [&service.spec, &service.previous_spec]).flatten().chain(state.saved_specs()) {
-        for image in spec.task.iter().flat_map(v1::TaskSpec::images).filter(|image| image.contains('@')) {
-            *images.entry(image).or_default() |= spec.has_built_image || is_seed(image);
+        for image in spec.task.iter().flat_map(v1::TaskSpec::images) {
+            *images.entry(image).or_default() |= image.contains('@') && (spec.has_built_image || is_seed(image));
         }
     }
     images
+}
+
+/// The bound directories and the targets of anonymous volumes that global services write to, unless their backups are off.
+fn unnamed_global_data(state: &State) -> Vec<(&str, String)> {
+    let specs = state.services().filter_map(|(id, service)| Some((id, service.spec.as_ref()?)));
+    let mut found = Vec::new();
+    for (id, spec) in specs.filter(|(_, spec)| spec.mode().is_global() && !matches!(Choice::of(&spec.labels), Ok(Choice::Off))) {
+        let written = spec.task.iter().flat_map(v1::TaskSpec::binds).filter(|(mount, _)| !mount.read_only);
+        let bound = written.filter_map(|(_, bind)| tracked_path(&bind.source)).filter(|path| !is_runtime_path(path));
+        let anonymous = state.tasks_of_service(id).flat_map(|(_, task)| task.changed_volumes()).map(|volume| volume.target.clone());
+        found.extend(bound.chain(anonymous).map(|path| (spec.name.as_str(), path)));
+    }
+    found
 }
 
 /// The copies that slots have used, and the volumes that global services write to, of which the cluster has no record.

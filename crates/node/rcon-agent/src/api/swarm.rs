@@ -52,7 +52,7 @@ impl SwarmService {
         }
         let epoch = states.iter().map(|state| state.epoch).max().unwrap_or(0).min(u32::MAX.into());
         states.retain(|state| asked.at_ms == 0 || state.taken_ms <= asked.at_ms);
-        let newest = states.into_iter().max_by_key(|state| (state.epoch, state.taken_ms));
+        let newest = states.into_iter().max_by_key(|state| state.taken_ms);
         let newest = newest.ok_or_else(|| refusal("the repository has no such backup of a cluster", "check --cluster and --at".into()))?;
         let mut sealed = vec![0; usize::try_from(newest.size_bytes).unwrap_or(usize::MAX).min(limits::BACKUP_BYTES)];
         client.read_stream(&newest.id, &mut Cursor::new(&mut sealed[..])).await?;
