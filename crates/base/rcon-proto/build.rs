@@ -3,12 +3,11 @@
 use std::{error::Error, fs, path::PathBuf};
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 29] = [
+const SECRET: [&str; 28] = [
     "Alerting",
     "UpdateAlertsRequest",
     "BackupKeys",
     "BackupRepository",
-    "BackUpTask",
     "RepositoryAccess",
     "RepositoryLocation",
     "RepositoryLogin",

@@ -8,7 +8,7 @@ const AGENT: &str = "rcon-agent";
 const PARTS: &[&str] = &["rcon-diagnostics", "rcon-operations", "rcon-peers", "rcon-membership", "rcon-networking", "rcon-session"];
 
 /// The top-level modules of `rcon-agent`, highest layer first.
-const LAYERS: &[&[&str]] = &[&["agent"], &["api"], &["tasks"], &["standby"], &["limits"]];
+const LAYERS: &[&[&str]] = &[&["agent"], &["api"], &["tasks", "data"], &["standby"], &["limits"]];
 
 #[test]
 fn each_folder_of_the_agent_uses_only_those_below_it() {

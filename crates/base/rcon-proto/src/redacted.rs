@@ -49,7 +49,7 @@ names_alone!(
     RotateAuthorityRequest,
     SwarmUnlockRequest
 );
-names_alone!(BackupRepository, BackUpTask, RepositoryAccess, RepositoryLocation, RepositoryLogin);
+names_alone!(BackupRepository, RepositoryAccess, RepositoryLocation, RepositoryLogin);
 impl fmt::Debug for v1::SwarmInitRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SwarmInitRequest").field("advertise_addr", &self.advertise_addr).finish_non_exhaustive()

@@ -21,7 +21,7 @@ pub(crate) struct Server {
 }
 
 pub(crate) enum Protocol {
-    S3 { bucket: Bucket, keys: Credentials, prefix: String },
+    S3 { bucket: Box<Bucket>, keys: Credentials, prefix: String },
     Rest { base: String },
 }
 
@@ -49,7 +49,7 @@ impl Protocol {
         let host = if host == "s3.amazonaws.com" { format!("s3.{region}.amazonaws.com") } else { host.to_owned() };
         let bucket = Bucket::new(without_login(&format!("{scheme}://{host}"))?, UrlStyle::Path, name.to_owned(), region.to_owned()).ok()?;
         let keys = Credentials::new(&location.user, &location.secret);
-        Some(Self::S3 { bucket, keys, prefix: parts.flat_map(|part| [part, "/"]).collect() })
+        Some(Self::S3 { bucket: Box::new(bucket), keys, prefix: parts.flat_map(|part| [part, "/"]).collect() })
     }
 }
 

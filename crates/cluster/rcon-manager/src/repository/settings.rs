@@ -40,7 +40,8 @@ pub fn changed(
     let (interval_ms, keep_days) = (asked.interval_ms.unwrap_or(interval_ms), asked.keep_days.unwrap_or(keep_days));
     let base = match connected {
         Some(v1::BackupRepository { access, state_key, .. }) => {
-            let same = old.filter(|old| old.access.as_ref().map(|old| &old.id) == access.as_ref().map(|new| &new.id));
+            // Setting it again is how an operator ends the wait of a restored cluster.
+            let same = old.filter(|old| !old.is_restored && old.access.as_ref().map(|old| &old.id) == access.as_ref().map(|new| &new.id));
             v1::BackupRepository { access, state_key, ..same.unwrap_or(v1::BackupRepository { since_ms: now_ms, ..Default::default() }) }
         }
         None if asked.login.is_some() => return Ok(None),
@@ -54,8 +55,8 @@ pub fn changed(
 }
 
 pub(super) fn may_be_rehearsal() -> Failure {
-    let hint = "wait for one and a half intervals without a backup of the original, or set another repository; if the original is gone, \
-                run `rconctl swarm update --backup-repo ''`, and set this one again";
+    let hint =
+        "if the original is gone, confirm that with `rconctl swarm update --backup-repo @FILE`; in a rehearsal, name another repository";
     Failure::new(FailureKind::FailedPrecondition, "this cluster is restored, and the original may still use the repository").hint(hint)
 }
 
@@ -93,7 +94,10 @@ mod tests {
         let first = changed(None, &login, connected("a"), 5).unwrap().unwrap();
         assert_eq!((first.interval_ms, first.keep_days, first.since_ms), (3_600_000, 30, 5));
         let old = Some(v1::BackupRepository { is_restored: true, checked_ms: 6, keep_days: 7, ..first });
-        assert_eq!(changed(old.clone(), &login, connected("a"), 9).unwrap(), old);
+        let running = old.clone().map(|old| v1::BackupRepository { is_restored: false, ..old });
+        assert_eq!(changed(running.clone(), &login, connected("a"), 9).unwrap(), running);
+        let confirmed = changed(old.clone(), &login, connected("a"), 9).unwrap().unwrap();
+        assert_eq!((confirmed.is_restored, confirmed.keep_days), (false, 7));
         let shorter = v1::RepositoryUpdate { interval_ms: Some(10_000), ..Default::default() };
         assert_eq!(changed(old.clone(), &shorter, None, 9), Err(may_be_rehearsal()));
         let other = changed(old.clone(), &login, connected("b"), 9).unwrap().unwrap();

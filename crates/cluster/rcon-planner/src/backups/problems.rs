@@ -18,7 +18,7 @@ const UNCHECKED: Text = ("The backup repository has not been checked", "Fix the 
 const DAMAGED: Text = ("The backup repository is damaged", "Run `restic repair`, then `rconctl volume backup check --all`.");
 const REHEARSAL: Text = (
     "This restored cluster makes no backups, because the original still makes them",
-    "Set another repository with `rconctl swarm update --backup-repo @FILE`. If the original is gone, set '' and then this one again.",
+    "Set another repository with `rconctl swarm update --backup-repo @FILE`. If the original is gone, set this one again.",
 );
 
 impl Schedule {
