@@ -27,7 +27,7 @@ fn wait_for_backups(cluster: &Cluster, volume: &str, count: usize) {
 
 #[test]
 fn backups_are_made_on_a_schedule_and_data_without_a_choice_is_a_problem() {
-    let Some(cluster) = machine_can().then(|| Cluster::up(2)) else { return };
+    let Some(cluster) = machine_can().then(|| Cluster::up(3)) else { return };
     let h2 = cluster.rconctl("h2");
     cluster.import_image("h1");
     assert!(h2.fail(&["volume", "backup", "create"]).unwrap().contains("no backup repository is set"));
