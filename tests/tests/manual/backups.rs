@@ -87,7 +87,7 @@ fn the_shop_is_rolled_back_after_a_dropped_table_and_restored_from_s3_with_every
     follow(between("## Restore a volume", "## Restore everything"));
     follow(between("## Restore with restic", "## Settings"));
     let by_rcon = cluster.rconctl("h2").line("volume inspect --format {{.Mountpoint}} staging_orders").unwrap();
-    let by_restic = laptop.home().join("orders");
+    let by_restic = laptop.home().join("restored/volumes/shop_orders");
     assert!(by_restic.join("global/pg_control").is_file());
     script::shell(&cluster, "h2", &format!("diff -r {by_rcon} {} >&2", by_restic.display())).unwrap();
 }

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, Rconctl, Standby, eventually, machine_can};
 
-use super::fixture::Repository;
+use super::fixture::{Repository, find_restic, shell};
 
 /// Runs a service with a volume at `/data`, on a node with the label `data`.
 fn create(manager: Rconctl<'_>, name: &str, mount: &str, flags: &str) {
@@ -59,7 +59,7 @@ fn an_earlier_backup_becomes_a_new_volume_and_a_restore_in_place_is_undone() {
     h1.line("volume backup create data").unwrap();
     write(h1, "db", "fourth");
     let printed = h1.line("volume restore data").unwrap();
-    wait_for_text(h1, "db", "third");
+    assert_eq!(h1.line("service exec db.1 cat /data/file").unwrap(), "third");
     h1.line(printed.split('`').find_map(|command| command.strip_prefix("rconctl ")).unwrap()).unwrap();
     wait_for_text(h1, "db", "fourth");
 }
@@ -92,4 +92,31 @@ fn the_volumes_of_a_removed_host_return_and_one_without_backups_is_named() {
     h1.line("volume forget --force --from h2 cache").unwrap();
     assert_eq!(h1.line("volume restore --lost").unwrap(), "");
     h1.wait_for_tasks("cache", 1);
+}
+
+#[test]
+#[ignore = "repairs the repository with restic; `./dev test --all` runs it"]
+fn no_backup_succeeds_in_a_damaged_repository_until_it_is_repaired() {
+    let Some(restic) = find_restic().filter(|_| machine_can() && Standby::is_supported()) else { return };
+    let (cluster, repository) = cluster();
+    let h1 = cluster.rconctl("h1");
+    create(h1, "db", "src=data,volume-label=rcon.size=256M", "");
+    let sum = h1.line("service exec db.1 sh -c 'head -c 12000000 /dev/urandom >/data/file; md5sum </data/file'").unwrap();
+    h1.line("volume backup create data").unwrap();
+    shell(&cluster, "h1", &format!("rm $(ls -S {}/data/*/* | head -1)", repository.directory.display())).unwrap();
+
+    assert!(h1.fail(&["volume", "backup", "check", "--all"]).unwrap().contains("damaged"));
+    assert!(h1.fail(&["volume", "backup", "create", "data"]).unwrap().contains("damaged"));
+    let refusal = h1.fail(&["volume", "restore", "data"]).unwrap();
+    assert!(refusal.contains("--at") && !refusal.contains("unwrap"), "{refusal}");
+
+    let restic = format!("{} --no-cache", restic.display());
+    let repair = format!("set -a; . {}; {restic} repair index && {restic} repair snapshots --forget", repository.env_file.display());
+    shell(&cluster, "h1", &repair).unwrap();
+    h1.line("volume backup check --all").unwrap();
+    assert_eq!(h1.line("volume backup ls -q data").unwrap(), "");
+    h1.line("volume backup create data").unwrap();
+    write(h1, "db", "overwritten");
+    h1.line("volume restore data").unwrap();
+    assert_eq!(h1.line("service exec db.1 sh -c 'md5sum </data/file'").unwrap(), sum);
 }

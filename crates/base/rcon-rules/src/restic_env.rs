@@ -10,15 +10,16 @@ use crate::invalid;
 
 const ASSIGNMENT: &str = r#"^\s*(?:export\s+)?(\w+=(?:'[^']*'|"(?:[^"\\$`]|\\.)*"|\\.|[^\s'"\\$`;&|<>(){~])*)(?:\s+#.*|\s*)$"#;
 
+/// `RESTIC_CACHE_DIR` has no effect: each node has a cache of its own.
 const NAMES: &str = "RESTIC_REPOSITORY RESTIC_PASSWORD RESTIC_PASSWORD_FILE RESTIC_CACERT RESTIC_REST_USERNAME RESTIC_REST_PASSWORD \
-    AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_DEFAULT_REGION";
+    AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_DEFAULT_REGION RESTIC_CACHE_DIR";
 
 /// `read` gets a variable and the path in it, and returns the text of that file. The `url` of the result has no credentials.
 pub fn parse(text: &str, read: &dyn Fn(&str, &str) -> Result<String, Failure>) -> Result<v1::RepositoryLogin, Failure> {
     let (assignment, mut variables) = (regex_lite::Regex::new(ASSIGNMENT).expect("it is valid"), BTreeMap::new());
     for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty() && !line.trim().starts_with('#')) {
         let word = assignment.captures(line).and_then(|found| shlex::split(&found[1])?.pop()).unwrap_or_default();
-        let hint = "write NAME='VALUE'; only single quotes keep a shell from interpreting spaces and $ ` ~ ; & | < > ( ) {";
+        let hint = "write NAME='VALUE' without spaces around =; only single quotes keep a shell from interpreting spaces and $ ` ~ ; & | < > ( ) {";
         let (name, value) = word.split_once('=').ok_or_else(|| invalid(format!("line {number} is no plain assignment")).hint(hint))?;
         if !NAMES.split(' ').any(|known| known == name) {
             return Err(invalid(format!("line {number}: {name} is not supported")).hint(format!("the file may set {NAMES}")));

@@ -32,7 +32,7 @@ pub use commands::{Decision, adopt, forget};
 pub(crate) use commands::{current_copies, is_unavailable};
 pub use inventory::inventory_update;
 pub(crate) use listing::hostname;
-pub use listing::{node_name, recorded_copies};
+pub use listing::{node_name, recorded_copies, restore_advice};
 pub(crate) use lost_history::replacement;
 pub(crate) use mounts::of_task;
 pub(crate) use mounts::{current_template, has_volumes, migration, writes_local_volumes};

@@ -27,6 +27,17 @@ pub fn assert_pending(cluster: &mut Cluster, text: &str) {
 }
 
 #[test]
+fn with_a_repository_the_way_out_is_a_restore_from_it() {
+    let mut cluster = Cluster::running(2, db(1));
+    cluster.edit_cluster(|cluster| cluster.repository = Some(Default::default()));
+    cluster.disconnect(1);
+    cluster.run(120);
+    assert_pending(&mut cluster, "restore its backup with `rconctl node rm --force h1` and `rconctl volume restore data`, or start empty");
+    cluster.remove_node(1);
+    assert_pending(&mut cluster, "restore its backup with `rconctl volume restore data`, or start empty");
+}
+
+#[test]
 fn a_slot_waits_for_the_node_of_its_volume_and_names_the_ways_out() {
     let mut cluster = Cluster::running(2, db(1));
     cluster.disconnect(1);

@@ -64,7 +64,8 @@ impl log::Log for Warnings {
 /// Runs one operation and exits. A panic on any thread ends it at once; its payload may be the [`Failure`].
 pub fn main() -> ! {
     panic::set_hook(Box::new(|panic| {
-        let reason = panic.payload().downcast_ref::<Failure>().cloned().unwrap_or_else(|| failure(panic.to_string()));
+        let reason = panic.payload().downcast_ref::<Failure>().cloned();
+        let reason = reason.unwrap_or_else(|| failure(unwrapped_error(panic.payload_as_str().unwrap_or_default())));
         // It stays locked, so that no other thread adds a second reason.
         let mut stderr = io::stderr().lock();
         let _ = serde_json::to_writer(&mut stderr, &reason);
@@ -72,6 +73,12 @@ pub fn main() -> ! {
     }));
     serve().unwrap_or_else(|error| panic::panic_any(failure(error)));
     std::process::exit(0)
+}
+
+/// rustic unwraps errors while it restores. These are the quoted texts of such an error, or else the panic's whole message.
+pub(crate) fn unwrapped_error(message: &str) -> String {
+    let quoted = Vec::from_iter(message.split("backtrace:").take(1).flat_map(|error| error.split('"').skip(1).step_by(2)));
+    if quoted.is_empty() { message.to_owned() } else { quoted.join(": ") }
 }
 
 fn serve() -> Result<(), Error> {

@@ -115,5 +115,6 @@ fn check(repository: &Repository<OpenStatus>, part: (u32, u32)) -> Result<String
     };
     // All files of a directory that was unmounted look missing.
     repository.config_id()?.ok_or("the repository has disappeared during the check")?;
-    Ok(damage.unwrap_or_default().lines().take(1).collect())
+    // rustic's advice names its own program.
+    Ok(damage.unwrap_or_default().lines().take(1).flat_map(|line| line.split(" To repair").next()).collect())
 }

@@ -19,6 +19,7 @@ pub(crate) fn from_backup(backup: &StoredBackup) -> Result<SnapshotFile, jiff::E
     let path = match backup.kind() {
         BackupKind::State => "cluster".to_owned(),
         BackupKind::Image => format!("images/{name}"),
+        BackupKind::Dump => format!("dumps/{name}"),
         _ if name.starts_with('/') => format!("directories/{name}"),
         _ => format!("volumes/{name}"),
     };
@@ -26,8 +27,11 @@ pub(crate) fn from_backup(backup: &StoredBackup) -> Result<SnapshotFile, jiff::E
     Ok(snapshot)
 }
 
-/// None for the snapshots of others.
+/// None for the snapshots of others, and for those from which `restic repair` has cut lost data.
 pub(crate) fn to_backup(snapshot: &SnapshotFile) -> Option<StoredBackup> {
+    if snapshot.tags.contains("repaired") {
+        return None;
+    }
     let tag = |key: &str| snapshot.tags.iter().find_map(|tag| tag.strip_prefix(&format!("rcon.{key}=")).map(str::to_owned));
     Some(StoredBackup {
         id: snapshot.id.to_hex().to_string(),

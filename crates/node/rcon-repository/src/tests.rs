@@ -370,3 +370,20 @@ fn a_refusal_ends_the_operation_and_shows_no_signature() {
     let text = panic.downcast::<Failure>().unwrap().to_string();
     assert!(text.contains("403 Forbidden Access Denied.") && !text.contains("X-Amz") && !text.contains("hunter2"), "{text}");
 }
+
+#[test]
+fn an_error_that_rustic_unwraps_is_shown_without_its_structure() {
+    let panic =
+        r#"called `Result::unwrap()` on an `Err` value: RusticError { guidance: "data/b7 is missing", backtrace: Some([{ fn: "f" }]) }"#;
+    assert_eq!([panic, "other"].map(crate::child::unwrapped_error), ["data/b7 is missing", "other"]);
+}
+
+#[test]
+fn a_dump_has_a_path_of_its_own_and_a_repaired_snapshot_is_no_backup() {
+    let dump = v1::StoredBackup { name: "data".into(), kind: v1::BackupKind::Dump.into(), ..Default::default() };
+    let mut stored = crate::snapshot::from_backup(&dump).unwrap();
+    assert_eq!(crate::snapshot::root(&stored), std::path::Path::new("/dumps/data"));
+    assert!(crate::snapshot::to_backup(&stored).is_some());
+    stored.tags.add("repaired".into());
+    assert_eq!(crate::snapshot::to_backup(&stored), None);
+}

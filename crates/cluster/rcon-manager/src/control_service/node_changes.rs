@@ -129,7 +129,11 @@ fn lost_volumes(state: &State, node: NodeId, hostname: &str) -> Vec<String> {
             return format!("node `{hostname}` is the primary of volume `{name}`; use its standby with `rconctl volume promote {name}`");
         }
         let users = slots.first().map(|slot| format!(" of {slot}{}", if slots.len() > 1 { " and other slots" } else { "" }));
-        let remedy = "join the host again, or restore a backup with `rconctl volume import` and `rconctl volume adopt`";
+        let remedy = if state.cluster().is_some_and(|cluster| cluster.repository.is_some()) {
+            "join the host again, or run `rconctl volume restore --lost`"
+        } else {
+            "join the host again, or restore a backup with `rconctl volume import` and `rconctl volume adopt`"
+        };
         format!("node `{hostname}` has the only copy of volume `{name}`{}; {remedy}", users.unwrap_or_default())
     };
     let standbys = rcon_planner::volumes::last_standbys(state, node).map(|name| {

@@ -118,7 +118,8 @@ fn without_standby(state: &State, node: NodeId) -> Vec<String> {
     let plain = names.filter(|name| !has_standby(name) && !services_needing(state, name, node).is_empty());
     let sentence = |name: String| {
         let remedy = if is_lost(state, node) {
-            format!("bring that node back, or restore a backup on another and run `rconctl volume adopt {name} NODE`")
+            let by_hand = || format!("restore a backup on another and run `rconctl volume adopt {name} NODE`");
+            format!("bring that node back, or {}", rcon_planner::volumes::restore_advice(state, &name, node).unwrap_or_else(by_hand))
         } else {
             format!("move it with `rconctl volume move {name} NODE`")
         };

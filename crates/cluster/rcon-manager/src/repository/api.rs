@@ -1,6 +1,6 @@
 //! The gRPC service `Repository`. Backups and checks go through the leader's schedule.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeSet, error::Error as _, sync::atomic::Ordering, time::Duration};
 
 use rcon_planner::backups::{Unit, Work};
 use rcon_proto::{Message, v1};
@@ -31,7 +31,7 @@ impl RepositoryHandler for RepositoryApi {
     async fn back_up(&self, request: Request<v1::BackUpRequest>) -> Result<Response<v1::StoredBackups>, Status> {
         let (at, asked) = (self.gate.admit(&table::BACK_UP, &request).await?, request.into_inner());
         match other_leader(&at.shared, asked.is_forwarded).map_err(refused)? {
-            Some(mut leader) => Ok(Response::new(leader.back_up(v1::BackUpRequest { is_forwarded: true, ..asked }).await?.into_inner())),
+            Some(mut leader) => forwarded(leader.back_up(v1::BackUpRequest { is_forwarded: true, ..asked }).await),
             None => reply(Box::pin(back_up(&at.shared, &asked)).await.map(within_limit)),
         }
     }
@@ -48,9 +48,7 @@ impl RepositoryHandler for RepositoryApi {
     async fn check(&self, request: Request<v1::CheckRepositoryRequest>) -> Result<Response<v1::DataOutcome>, Status> {
         let (at, asked) = (self.gate.admit(&table::CHECK_REPOSITORY, &request).await?, request.into_inner());
         match other_leader(&at.shared, asked.is_forwarded).map_err(refused)? {
-            Some(mut leader) => {
-                Ok(Response::new(leader.check(v1::CheckRepositoryRequest { is_forwarded: true, ..asked }).await?.into_inner()))
-            }
+            Some(mut leader) => forwarded(leader.check(v1::CheckRepositoryRequest { is_forwarded: true, ..asked }).await),
             None => reply(Box::pin(check(&at.shared, asked.all)).await),
         }
     }
@@ -64,6 +62,17 @@ impl RepositoryHandler for RepositoryApi {
 fn other_leader(shared: &Shared, is_forwarded: bool) -> Result<Option<RepositoryClient<Channel>>, Failure> {
     let leader = shared.replica.consensus().leader().filter(|leader| *leader != shared.identity.node_id() && !is_forwarded);
     leader.map(|leader| shared.peers.channel(leader, &shared.replica.state()).map(RepositoryClient::new)).transpose()
+}
+
+/// The leader's answer. A status that the leader has sent has no source.
+fn forwarded<T>(answer: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
+    answer
+        .map(|answer| Response::new(answer.into_inner()))
+        .map_err(|status| if status.source().is_some() { refused(lost_leader()) } else { status })
+}
+
+fn lost_leader() -> Failure {
+    Failure::new(FailureKind::Unavailable, "the leader was lost or has changed").hint("run the command again in a few seconds")
 }
 
 async fn back_up(shared: &Shared, asked: &v1::BackUpRequest) -> Result<v1::StoredBackups, Failure> {
@@ -92,6 +101,11 @@ async fn back_up(shared: &Shared, asked: &v1::BackUpRequest) -> Result<v1::Store
             answer.backups.extend(stored.filter(|backup| error.is_empty() && !backup.id.is_empty()));
             answer.failures.extend((!error.is_empty()).then(|| format!("{} has no new backup: {error}", unit.name())));
         }
+    }
+    if !settings::stored(&shared.replica.state())?.damage.is_empty() {
+        answer
+            .failures
+            .push("the repository is damaged, and these backups may need what it has lost; `rconctl status` has the remedy".into());
     }
     Ok(answer)
 }
@@ -137,7 +151,7 @@ async fn run(shared: &Shared, keys: &[&str]) -> Result<Vec<String>, Failure> {
         }
         tokio::time::sleep(POLL).await;
     }
-    Err(Failure::new(FailureKind::Unavailable, "the leader has changed").hint("try again"))
+    Err(lost_leader())
 }
 
 /// Leaves out the oldest backups of an answer that is too long.

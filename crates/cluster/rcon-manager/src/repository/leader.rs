@@ -77,7 +77,7 @@ async fn attempt(shared: &Shared, unit: Unit, limit_ms: u64) -> Result<Vec<v1::S
     let ended = timeout(Duration::from_millis(limit_ms), Box::pin(perform(shared, unit, limit_ms))).await;
     ended.unwrap_or_else(|_| Err(Failure::new(FailureKind::DeadlineExceeded, late))).map_err(|failure| {
         tracing::warn!(%failure, unit = name, "an off-site backup, or other work on its repository, has failed");
-        one_line(&[vec![failure.message], failure.causes, Vec::from_iter(failure.hint)].concat().join(": "))
+        one_line(&super::sentence(failure))
     })
 }
 

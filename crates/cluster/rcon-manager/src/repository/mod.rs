@@ -38,6 +38,11 @@ pub async fn list(shared: &Shared) -> Result<Vec<v1::StoredBackup>, Failure> {
     Ok(run_on(shared, shared.identity.node_id(), Task::List(true)).await?.backups)
 }
 
+/// What has failed, why, and the remedy.
+fn sentence(failure: Failure) -> String {
+    [vec![failure.message], failure.causes].concat().join(": ") + &failure.hint.map(|hint| format!("; {hint}")).unwrap_or_default()
+}
+
 async fn list_own(shared: &Shared) -> Result<Vec<v1::StoredBackup>, Failure> {
     let own = shared.identity.cluster_id().to_string();
     Ok(list(shared).await?.into_iter().filter(|backup| backup.cluster_id == own).collect())

@@ -6,10 +6,10 @@ use rcon_proto::v1::{self, data_task::Task};
 use rcon_rpc::{status_to_failure, v1::images_client::ImagesClient};
 use rcon_types::Failure;
 
-use super::{leader::image_on_nodes, list, run_on};
+use super::{leader::image_on_nodes, list, run_on, sentence};
 use crate::{replication, services::volumes, shared::Shared};
 
-/// A download that fails is an error once the others have ended, so `failures` has only what another attempt would not bring back.
+/// With `lost`, a download that fails does not hide what the others have restored.
 pub(super) async fn restore(shared: &Shared, request: &v1::RestoreVolumesRequest) -> Result<v1::RestoredVolumes, Failure> {
     let request = &v1::RestoreVolumesRequest { volume: volumes::stored_name(&request.volume), ..request.clone() };
     let (backups, mut answer) = (Box::pin(list(shared)).await?, v1::RestoredVolumes::default());
@@ -31,12 +31,20 @@ pub(super) async fn restore(shared: &Shared, request: &v1::RestoreVolumesRequest
     let restorer = Restorer { state: &state, request, backups: &backups, views: &views };
     let (restores, failures) = restorer.plan()?;
     answer.warnings = restorer.warnings(&restores);
-    answer.failures.extend(failures.into_iter().map(|failure| format!("{}; {}", failure.message, failure.hint.unwrap_or_default())));
+    answer.failures.extend(failures.into_iter().map(sentence));
     let downloads = Vec::from_iter(restores.iter().map(|restore| rcon_spawn::boxed(carry_out(shared, restore))));
     for restored in rcon_spawn::boxed(stream::iter(downloads).buffer_unordered(state.node_count()).collect::<Vec<_>>()).await {
-        let v1::RestoredVolumes { volumes, warnings, .. } = restored?;
-        answer.volumes.extend(volumes);
-        answer.warnings.extend(warnings);
+        match restored {
+            Ok(v1::RestoredVolumes { volumes, warnings, .. }) => {
+                answer.volumes.extend(volumes);
+                answer.warnings.extend(warnings);
+            }
+            Err(failure) if request.lost => {
+                answer.failures.push(sentence(failure));
+                answer.is_incomplete = true;
+            }
+            Err(failure) => return Err(failure),
+        }
     }
     Ok(answer)
 }
@@ -93,6 +101,8 @@ async fn carry_out(shared: &Shared, restore: &Restore) -> Result<v1::RestoredVol
         node: node.clone(),
         kept_volume: outcome.kept_volumes.get(index).cloned().unwrap_or_default(),
         saved: rollback.saved.take(),
+        slots: std::mem::take(&mut rollback.slots),
+        node_id: rollback.node_id.clone(),
     });
     Ok(v1::RestoredVolumes { volumes: restored.collect(), warnings: rollback.warnings, ..Default::default() })
 }

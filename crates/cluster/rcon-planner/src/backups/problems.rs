@@ -15,7 +15,11 @@ type Text = (&'static str, &'static str);
 const NO_CHOICE: Text = ("Some data is not backed up", UNCHOSEN);
 const LATE: Text = ("Off-site backups are failing", "Fix the cause, then run `rconctl volume backup create`.");
 const UNCHECKED: Text = ("The backup repository has not been checked", "Fix the cause, then run `rconctl volume backup check`.");
-const DAMAGED: Text = ("The backup repository is damaged", "Run `restic repair`, then `rconctl volume backup check --all`.");
+const DAMAGED: Text = (
+    "The backup repository is damaged",
+    "New backups may need what it has lost. Run `restic check --read-data` and each `restic repair packs` that it names, `restic repair index`, \
+     `restic repair snapshots --forget`, `rconctl volume backup check --all` and `rconctl volume backup create`.",
+);
 const REHEARSAL: Text = (
     "This restored cluster makes no backups, because the original still makes them",
     "Set another repository with `rconctl swarm update --backup-repo @FILE`. If the original is gone, set this one again.",

@@ -66,7 +66,7 @@ impl Schedule {
     /// Why the requested run has failed, or an empty text if it has succeeded. None until it has ended.
     #[must_use]
     pub fn outcome(&self, key: &str) -> Option<&str> {
-        let Some(progress) = self.progress.get(key) else { return Some("its data or the repository has changed meanwhile") };
+        let Some(progress) = self.progress.get(key) else { return Some("it was moved or changed meanwhile; run the command again") };
         (!progress.is_requested && !progress.is_awaited).then_some(progress.error.as_str())
     }
 

@@ -381,6 +381,8 @@ impl Advice<'_> {
         let restore = if let Some(node) = found {
             let node = self.name(name, node);
             format!("use the copy on node {node} with `rconctl volume adopt{option} {name} {node}`")
+        } else if let Some(advice) = super::listing::restore_advice(state, name, lost) {
+            advice
         } else {
             let is_free = |node: &NodeId| {
                 state.volume_inventory(*node).is_some()

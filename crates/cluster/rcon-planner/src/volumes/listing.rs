@@ -88,3 +88,12 @@ pub(super) fn node_list<'a>(state: &State, volume: &str, nodes: impl IntoIterato
 pub(crate) fn hostname(state: &State, node: NodeId) -> Option<&str> {
     Some(&state.node(node)?.description.as_ref()?.hostname)
 }
+
+/// How to get a node's copy back from the backup repository, if the cluster has one.
+#[must_use]
+pub fn restore_advice(state: &State, name: &str, node: NodeId) -> Option<String> {
+    state.cluster()?.repository.as_ref()?;
+    let removal =
+        if is_down(state, node) { format!("`rconctl node rm --force {}` and ", node_name(state, name, node)) } else { String::new() };
+    Some(format!("restore its backup with {removal}`rconctl volume restore {name}`"))
+}

@@ -245,9 +245,9 @@ fn check_nodes(state: &State, name: &str, from: NodeId, to: NodeId) -> Result<()
     let (source, destination) = (node_name(state, name, from), node_name(state, name, to));
     if state.node(from).is_none() || is_down(state, from) {
         let gone = if state.node(from).is_none() { "was removed" } else { "is down" };
-        let hint = format!(
+        let hint = super::restore_advice(state, name, from).unwrap_or(format!(
             "restore a backup with `rconctl volume import --node {destination} {name} FILE`, then run `rconctl volume adopt {name} {destination}`"
-        );
+        ));
         return Err(Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` is on node {source}, which {gone}")).hint(hint));
     }
     if is_down(state, to) {

@@ -67,11 +67,12 @@ pub async fn create(agent: &Agent, request: v1::BackUpRequest) -> Outcome {
 }
 
 fn show(format: &ListFormat, stored: v1::StoredBackups) -> Outcome {
+    // The time is rounded up, so that `--at` with it chooses this backup.
     let row = |backup: &v1::StoredBackup| {
         json!({
             "ID": if format.no_trunc { backup.id.clone() } else { backup.id.chars().take(8).collect::<String>() },
             "Name": backup.name, "Owner": backup.owner, "Host": backup.hostname,
-            "Kind": format!("{:?}", backup.kind()).to_lowercase(), "Time": time_text(backup.taken_ms),
+            "Kind": format!("{:?}", backup.kind()).to_lowercase(), "Time": time_text(backup.taken_ms.next_multiple_of(1000)),
             "Size": ByteSize(backup.size_bytes).to_string(), "Added": ByteSize(backup.added_bytes).to_string(),
         })
     };

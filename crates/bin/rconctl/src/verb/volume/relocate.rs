@@ -52,7 +52,12 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 pub async fn finish(agent: &Agent, moved: &v1::VolumeView, detach: bool) -> Outcome {
     warnings(&moved.warnings);
     line(&moved.name)?;
-    if detach || moved.slots.is_empty() {
+    if detach { Ok(ExitCode::SUCCESS) } else { await_slots(agent, moved).await }
+}
+
+/// Waits until the slots of a volume run on its node.
+pub async fn await_slots(agent: &Agent, moved: &v1::VolumeView) -> Outcome {
+    if moved.slots.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
     let notice = "Use `rconctl service ps` to check progress.";

@@ -54,11 +54,14 @@ pub async fn run(Args { volume, lost, at, new_name, node, from, all }: Args, age
 /// Makes the call, and prints its answer. The exit code is 1 if something stays lost.
 pub async fn restore(agent: &Agent, request: v1::RestoreVolumesRequest) -> Outcome {
     let answer = meanwhile("restoring", call(RepositoryClient::new(agent.channel()).restore(request))).await?;
-    for v1::RestoredVolume { backup, target, node, kept_volume, saved } in answer.volumes {
+    let mut restarted = None;
+    for v1::RestoredVolume { backup, target, node, kept_volume, saved, slots, node_id } in answer.volumes {
         let backup = backup.unwrap_or_default();
-        line(format_args!("Restored {target} on node {node} from backup {:.8} ({}).", backup.id, clock::age_text(backup.taken_ms)))?;
+        let age = clock::age_text(backup.taken_ms).to_lowercase();
+        line(format_args!("Restored {target} on node {node} from backup {:.8} ({age}).", backup.id))?;
         if let Some(saved) = saved {
             line(format_args!("To undo this, run `rconctl volume rollback --all --from {node} {target} {:08x}`.", saved.id))?;
+            restarted = Some(v1::VolumeView { name: target, node, node_id, slots, ..Default::default() });
         } else if !kept_volume.is_empty() {
             line(format_args!("Replaced files are kept in volume {kept_volume}."))?;
         } else if backup.kind() == v1::BackupKind::Dump {
@@ -67,5 +70,10 @@ pub async fn restore(agent: &Agent, request: v1::RestoreVolumesRequest) -> Outco
     }
     warnings(&answer.warnings);
     answer.failures.iter().for_each(|failure| invalid(failure).print());
-    Ok(if answer.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    match restarted {
+        _ if answer.is_incomplete => Err(invalid("the restore is incomplete").with_hint("run the command again".into())),
+        _ if !answer.failures.is_empty() => Ok(ExitCode::FAILURE),
+        Some(volume) => Box::pin(super::relocate::await_slots(agent, &volume)).await,
+        None => Ok(ExitCode::SUCCESS),
+    }
 }

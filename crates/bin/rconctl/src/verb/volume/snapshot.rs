@@ -6,7 +6,7 @@ use rcon_rules::text::{id_text, time_text};
 use rcon_types::id::NodeKind;
 use serde_json::{Value, json};
 
-use super::standby::finish;
+use super::relocate::await_slots;
 use crate::{
     archive::meanwhile,
     connect::Agent,
@@ -91,8 +91,9 @@ pub async fn roll_back(args: Rollback, agent: &Agent) -> Outcome {
     let request = v1::RollBackVolumeRequest { volume: volume.clone(), from_node: from, snapshot_id: args.snapshot, all: args.all };
     let done = meanwhile("rolling back", call(agent.services().roll_back_volume(request))).await?;
     line(format!("To undo this, run `rconctl volume rollback{all}{place} {volume} {:08x}`.", done.saved.unwrap_or_default().id))?;
-    let change = v1::ReplicationChange { slots: done.slots, node_id: done.node_id, warnings: done.warnings, ..Default::default() };
-    finish(agent, &volume, id_text::<NodeKind>(&change.node_id), change, false).await
+    crate::output::warnings(&done.warnings);
+    let node = id_text::<NodeKind>(&done.node_id);
+    await_slots(agent, &v1::VolumeView { name: volume, node, node_id: done.node_id, slots: done.slots, ..Default::default() }).await
 }
 
 async fn ask(agent: &Agent, target: &Target, change: Option<Change>) -> Result<Vec<v1::VolumeSnapshot>, Report> {
@@ -106,5 +107,5 @@ fn parse_id(text: &str) -> Result<u32, &'static str> {
 
 fn row(snapshot: &v1::VolumeSnapshot) -> Value {
     let reason = snapshot.reason().as_str_name().trim_start_matches("SNAPSHOT_REASON_").to_lowercase();
-    json!({"ID": format!("{:08x}", snapshot.id), "CreatedAt": time_text(snapshot.taken_ms), "Reason": reason, "Note": snapshot.note})
+    json!({"ID": format!("{:08x}", snapshot.id), "CreatedAt": time_text(snapshot.taken_ms.next_multiple_of(1000)), "Reason": reason, "Note": snapshot.note})
 }
