@@ -81,6 +81,7 @@ fn the_shop_is_rolled_back_after_a_dropped_table_and_restored_from_s3_with_every
     writer.assert_one_moment_is_stored(&cluster, &kept, before);
     h1.wait_for_tasks("shop_app", 2);
     assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_app").unwrap(), image);
+    h1.line(&format!("image inspect {}", image.split_once('@').unwrap().0)).unwrap();
     cluster.wait_until_whole(3);
     wait_for_clean_status(&cluster);
 

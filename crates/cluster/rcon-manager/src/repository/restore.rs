@@ -74,8 +74,11 @@ async fn restore_images(
         };
         let task = v1::RestoreTask { backups: vec![backup.clone()], ..Default::default() };
         answer.volumes.extend(Box::pin(carry_out(shared, &Restore { node, task, lost: Vec::new() })).await?.volumes);
-        if backup.name != image {
-            let tag = v1::TagRequest { image: backup.name.clone(), reference: image.to_owned() };
+        // The next deploy names it by its tag.
+        let name = image.split_once('@').map_or(image, |(name, _)| name);
+        let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
+        if name == image || (has_tag && needed.contains(&image) && image_on_nodes(shared, name).await?.is_none()) {
+            let tag = v1::TagRequest { image: backup.name.clone(), reference: name.to_owned() };
             Box::pin(client.tag(tag)).await.map_err(status_to_failure)?;
         }
     }
