@@ -140,6 +140,17 @@ fn a_dump_is_not_late_while_its_service_is_scaled_to_0() {
 }
 
 #[test]
+fn an_emptied_volume_is_not_backed_up_and_its_problem_names_the_label() {
+    let mut leader = Leader::of(Cluster::running(1, paused(web(1))));
+    leader.after(0, "");
+    leader.cluster.put_volume(1, "data", v1::VolumeContent::Lost);
+    for _ in 0..3 {
+        assert_eq!(leader.after(HOUR_MS, ""), ["the cluster's state"]);
+    }
+    assert!(leader.problems().concat().contains("`rcon.may-be-empty=true`"), "{:?}", leader.problems());
+}
+
+#[test]
 fn the_copy_of_a_node_that_is_down_gets_late_without_a_run() {
     let mut leader = Leader::of(Cluster::running(1, paused(web(1))));
     leader.after(0, "");

@@ -7,6 +7,7 @@ use rcon_proto::{
     convert::id_bytes,
     seeds::is_seed,
     v1,
+    volumes::MAY_BE_EMPTY_LABEL,
 };
 use rcon_rules::backup::Choice;
 use rcon_state::State;
@@ -168,12 +169,18 @@ fn of_copy(state: &State, node: NodeId, copy: &v1::VolumeCopy, files: &v1::Store
     let image = state.replication_of(&copy.name, node).filter(|image| image.phase() != ReplicationPhase::Ended);
     let (chosen, mut obstacle) = (choice(state, node, copy), condition(state, node, copy));
     let is_data = |volume: &v1::NodeVolume| !volume.equals_seed && (volume.has_data() || volume.content() == VolumeContent::External);
-    let has_data = image.is_some() || state.is_copy_missing(copy) || state.reported_volume(&copy.name, node).map_or(copy.exists, is_data);
+    // Once it is empty, its last backup must not stay the newest.
+    let has_data = has_series
+        || image.is_some()
+        || state.is_copy_missing(copy)
+        || state.reported_volume(&copy.name, node).map_or(copy.exists, is_data);
     if !has_data || is_runtime_path(&copy.name) || (chosen.is_none() && !obstacle.is_empty()) {
         return Vec::new();
     }
     if image.is_some_and(|image| image.phase() != ReplicationPhase::Active || state.is_replication_unconfirmed(image)) {
         "its image is not active".clone_into(&mut obstacle);
+    } else if obstacle == "missing" {
+        obstacle = format!("its files are gone; restore it, or give it the label `{MAY_BE_EMPTY_LABEL}=true` if its service empties it");
     }
     // The labels of a removed service are gone, so its data is backed up if it was before.
     let (choice, service, slot) = chosen.unwrap_or((if has_series { Choice::Pause } else { Choice::Missing }, files.owner.as_str(), 0));

@@ -58,7 +58,9 @@ impl Job {
             let content = engine.volume_summary(&local_name(name)).await?.map(|found| found.content);
             if matches!(content, Some(VolumeContent::Lost | VolumeContent::Filling)) {
                 let failure = Failure::new(FailureKind::NotFound, format!("`{name}` has lost its files, or its disk is not mounted"));
-                return Err(failure.hint("mount the disk, or use `rconctl volume restore`"));
+                return Err(
+                    failure.hint("mount the disk, restore it, or give it the label `rcon.may-be-empty=true` if its service empties it")
+                );
             }
         }
         Ok(())

@@ -129,7 +129,8 @@ async fn replace_nodes(agent: &Agent, hosts: &[(Agent, v1::InfoResponse)], force
     }
     for (host, info) in hosts {
         let mut node_id = call(host.system().info(v1::InfoRequest {})).await?.node_id;
-        if node_id.is_empty() {
+        let is_new = node_id.is_empty();
+        if is_new {
             let asked = v1::GetJoinTokenRequest { role: Role::Worker.into(), ..Default::default() };
             let given = call(agent.control().get_join_token(asked)).await?;
             let (token, manager_addresses, availability) = (given.token, given.manager_addresses, Availability::Pause.into());
@@ -138,8 +139,8 @@ async fn replace_nodes(agent: &Agent, hosts: &[(Agent, v1::InfoResponse)], force
             node_id = joined.map_err(|report| report.failure().clone().during(format!("{} could not join", info.hostname)))?.node_id;
         }
         let former = gone.iter().find(|node| name(node) == info.hostname);
-        if former.is_none() && !gone.is_empty() {
-            warnings(&[format!("{} has the name of no lost node ({names}), so it takes over no labels and no role", info.hostname)]);
+        if former.is_none() && (is_new || !gone.is_empty()) {
+            warnings(&[format!("no former node is left with the name {}, so it takes over no labels and no role", info.hostname)]);
         }
         let mut labels_add = former.map(|node| node.labels.clone()).unwrap_or_default();
         labels_add.insert(RESTORING_LABEL.to_owned(), String::new());
@@ -148,7 +149,10 @@ async fn replace_nodes(agent: &Agent, hosts: &[(Agent, v1::InfoResponse)], force
     }
     for node in &gone {
         call(agent.control().remove_node(v1::RemoveNodeRequest { node: id_text::<NodeKind>(&node.id), force: false })).await?;
-        line(format_args!("Removed the former node {}.", name(node)))?;
+        let labels = Vec::from_iter(node.labels.iter().map(|(key, value)| format!("{key}={value}")));
+        let is_replaced = labels.is_empty() || hosts.iter().any(|(_, host)| host.hostname == name(node));
+        let unassigned = if is_replaced { String::new() } else { format!(" No host has taken over its labels: {}", labels.join(" ")) };
+        line(format_args!("Removed the former node {}.{unassigned}", name(node)))?;
     }
     Ok(())
 }
