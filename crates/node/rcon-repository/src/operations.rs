@@ -58,8 +58,8 @@ fn connect(closed: Repository<()>, access: v1::RepositoryAccess, password: &str,
     let opened = if closed.config_id()?.is_some() {
         closed.open(&credentials)
     } else if may_create && closed.list::<KeyId>()?.next().is_none() {
-        // A quarter of restic's chunk size, so that scattered changes cost less. restic ignores these settings.
-        let sizes = json!({"set-chunk-size": "256KiB", "set-chunk-min-size": "128KiB", "set-datapack-size": "16MiB"});
+        // restic's size of a pack, which is in memory while it is sent.
+        let sizes = json!({"set-datapack-size": "16MiB"});
         closed.init(&credentials, &KeyOptions::default(), &serde_json::from_value::<ConfigOptions>(sizes)?)
     } else {
         return Err(failure("that location has no repository, or one without its file `config`").hint("check RESTIC_REPOSITORY").into());
