@@ -5,7 +5,7 @@ use super::modules::{imports, upward};
 /// The top-level modules, highest layer first.
 const LAYERS: &[&[&str]] = &[
     &["build_nodes", "pending", "planner", "validate", "view"],
-    &["dependencies"],
+    &["backups", "dependencies"],
     &["counts"],
     &["orchestrator"],
     // Volumes restrict placement, and the commands for volumes use the scheduler's filters. The same holds for outdated nodes.
