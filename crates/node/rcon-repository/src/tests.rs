@@ -304,7 +304,8 @@ fn a_forged_tree_is_refused() {
 fn a_snapshot_has_a_plain_path_and_keeps_the_rest_in_tags() {
     for (kind, name, path) in [
         (v1::BackupKind::Files, "orders", "/volumes/orders"),
-        (v1::BackupKind::Dump, "/srv/a,b=c/", "/directories/srv/a,b=c"),
+        (v1::BackupKind::Files, "/srv/a,b=c/", "/directories/srv/a,b=c"),
+        (v1::BackupKind::Dump, "orders", "/dumps/orders"),
         (v1::BackupKind::Image, "shop/web:1", "/images/shop/web:1"),
         (v1::BackupKind::State, "", "/cluster"),
     ] {
