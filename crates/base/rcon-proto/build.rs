@@ -3,10 +3,14 @@
 use std::{error::Error, fs, path::PathBuf};
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 24] = [
+const SECRET: [&str; 28] = [
     "Alerting",
     "UpdateAlertsRequest",
     "BackupKeys",
+    "BackupRepository",
+    "RepositoryAccess",
+    "RepositoryLocation",
+    "RepositoryLogin",
     "BuildHead",
     "Cluster",
     "JoinToken",

@@ -3,12 +3,14 @@
 //! Everything here is pure. Docker's documents and table rows are in `rcon-compat`, so that a change of a document
 //! recompiles neither the manager nor the planner.
 
+pub mod backup;
 pub mod container;
 pub mod dockerignore;
 pub mod filters;
 pub mod labels;
 pub mod log_driver;
 pub mod node;
+pub mod restic_env;
 pub mod schema;
 pub mod secret;
 pub mod service;

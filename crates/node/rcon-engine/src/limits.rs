@@ -49,6 +49,8 @@ pub const SHIM_DEADLINE: Duration = Duration::from_secs(15);
 pub const FREEZE_DEADLINE: Duration = Duration::from_secs(10);
 /// Between looks whether they have.
 pub const FREEZE_LOOK: Duration = Duration::from_millis(1);
+/// The longest that a backup pauses containers.
+pub(crate) const BACKUP_PAUSE: Duration = Duration::from_secs(120);
 /// How long SIGKILL may take to show.
 pub const KILL_DEADLINE: Duration = Duration::from_secs(15);
 /// How long [`crate::Engine::close`] waits for work in flight.
@@ -90,6 +92,16 @@ pub const BUILD_LAYERS: usize = 128;
 /// How much output of a step is read at a time.
 pub const STEP_OUTPUT_BYTES: usize = 32 << 10;
 
+/// The period of hourly snapshots.
+pub(crate) const HISTORY_INTERVAL_MS: u64 = 3_600_000;
+/// How many snapshots from before deploys are kept, and how many from before rollbacks.
+pub(crate) const HISTORY_OF_CHANGES: usize = 3;
+/// The most manual snapshots of an image.
+pub(crate) const HISTORY_MANUAL: usize = 100;
+/// The most entries that a standby accepts, which is more than all retentions together.
+pub(crate) const HISTORY_ENTRIES: usize = 1024;
+/// The most services whose last deploy an image remembers.
+pub(crate) const HISTORY_SERVICES: usize = 256;
 /// How often the usage of a replica is checked.
 pub(crate) const REPLICA_CHECK: Duration = Duration::from_millis(500);
 /// How often its mounts are checked.
@@ -98,13 +110,17 @@ pub(crate) const REPLICA_MOUNT_CHECK: Duration = Duration::from_secs(5);
 pub(crate) const REPLICA_CHECK_BYTES: usize = 8 << 20;
 /// The usage from which an image grows.
 pub(crate) const REPLICA_GROW_PERCENT: u64 = 70;
+/// The same for the files of the volumes alone, in an image with history. The difference is the least room that history has.
+pub(crate) const REPLICA_LIVE_PERCENT: u64 = 60;
+/// The most by which it shrinks in one step, during which it cannot grow.
+pub(crate) const REPLICA_SHRINK_BYTES: u64 = 1 << 30;
 /// The usage from which a primary takes no snapshots.
 pub(crate) const REPLICA_PAUSE_PERCENT: u64 = 85;
 /// The usage from which it deletes those that it has.
 pub(crate) const REPLICA_DROP_PERCENT: u64 = 90;
 /// The size of an image is a multiple of this.
 pub(crate) const REPLICA_STEP_BYTES: u64 = 16 << 20;
-/// Images leave a tenth of the host's disk free, but no more than this.
+/// Up to their requested size, images leave a tenth of the host's disk free, but no more than this.
 pub(crate) const REPLICA_HOST_MARGIN_BYTES: u64 = 2 << 30;
 /// How long mounting it must have failed before it counts as broken.
 pub(crate) const REPLICA_BROKEN: Duration = Duration::from_secs(10);

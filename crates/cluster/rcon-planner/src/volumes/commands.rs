@@ -185,7 +185,7 @@ impl<'a> Change<'a> {
         let Some(node) = copy.node().filter(|_| !copy.external) else { return self.decision.edit.removed_copies.push(copy.clone()) };
         self.decision.answer.obsolete_nodes.push(node_name(self.state, self.name, node));
         self.decision.edit.copies.push(obsolete(self.state, copy));
-        if self.state.replication_of(&copy.name, node).is_some() {
+        if self.state.replication_of(&copy.name, node).is_some_and(v1::Replication::wants_standby) {
             let name = self.name;
             self.decision.answer.warnings.push(format!(
                 "the standby of volume `{name}` belongs to the old copy; unless its service asks for one, give the new copy a standby \
@@ -318,7 +318,7 @@ pub(super) fn check_ready(state: &State, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn current_copies<'a>(state: &'a State, name: &str) -> impl Iterator<Item = &'a v1::VolumeCopy> + use<'a> {
+pub(crate) fn current_copies<'a>(state: &'a State, name: &str) -> impl Iterator<Item = &'a v1::VolumeCopy> + use<'a> {
     state.volume_copies(name).map(|(_, copy)| copy).filter(|copy| copy.is_current())
 }
 
@@ -388,7 +388,7 @@ fn unrecorded_node(state: &State, name: &str, from: &str) -> Option<NodeId> {
 }
 
 /// Whether a local copy is missing, or its node is down or removed.
-pub(super) fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
+pub(crate) fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
     !copy.external && (state.is_copy_missing(copy) || copy.node().is_some_and(|node| state.node(node).is_none() || is_down(state, node)))
 }
 

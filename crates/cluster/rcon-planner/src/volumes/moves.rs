@@ -40,9 +40,17 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
     refuse_path(state, name, to)?;
     check_ready(state, name)?;
     let Some(source) = source(state, name, from, to)? else { return Ok(Decision::default()) };
-    if source.node().is_some_and(|node| state.replication_of(name, node).is_some()) {
-        let answer =
-            v1::VolumeMove { phase: VolumeMovePhase::Replicated.into(), from_node_id: source.node_id.clone(), ..Default::default() };
+    if let Some((node, image)) = source.node().and_then(|node| Some((node, state.replication_of(name, node)?))) {
+        // Without a standby, its slots may write to other volumes too. Those follow it, the ones in images first.
+        let mut others = if image.wants_standby() || node == to { Vec::new() } else { companions(state, source, node) };
+        others.retain(|copy| !image.volumes.contains(&copy.name));
+        for copy in &others {
+            refuse_path(state, &copy.name, to).and_then(|()| check_destination(state, copy, to))?;
+        }
+        others.sort_by_key(|copy| state.replication_of(&copy.name, node).is_none());
+        let volumes = others.iter().map(|copy| v1::MovedVolume { name: copy.name.clone(), ..Default::default() }).collect();
+        let phase = VolumeMovePhase::Replicated.into();
+        let answer = v1::VolumeMove { phase, from_node_id: source.node_id.clone(), volumes, ..Default::default() };
         return Ok(Decision { answer, ..Decision::default() });
     }
     let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return arrived(state, name, to) };
@@ -50,7 +58,7 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
     copies.iter().try_for_each(|copy| refuse_path(state, &copy.name, to))?;
     check_nodes(state, name, from, to)?;
     if let Some(other) = copies.iter().find(|copy| state.replication_of(&copy.name, from).is_some()) {
-        let message = format!("a slot uses volume `{name}` together with `{}`, which has a standby", other.name);
+        let message = format!("a slot uses volume `{name}` together with `{}`, which has a standby or a size", other.name);
         return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!("move `{}` first", other.name)));
     }
     let mut answer = describe(state, &copies, to);
@@ -182,7 +190,7 @@ fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeM
 
 /// A copy, and the local copies on its node that cannot be parted from it because a slot and its sidecars use both. It is the
 /// first.
-pub(super) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
+pub(crate) fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
     let (mut copies, mut visited, primaries) = (vec![copy], 0, Primaries::new(state));
     while let Some(copy) = copies.get(visited).copied() {
         let slots = state.claims_on(&copy.name, Some(node)).flat_map(|claim| primaries.slots_beside(&claim.service, claim.slot));
@@ -237,9 +245,9 @@ fn check_nodes(state: &State, name: &str, from: NodeId, to: NodeId) -> Result<()
     let (source, destination) = (node_name(state, name, from), node_name(state, name, to));
     if state.node(from).is_none() || is_down(state, from) {
         let gone = if state.node(from).is_none() { "was removed" } else { "is down" };
-        let hint = format!(
+        let hint = super::restore_advice(state, name, from).unwrap_or(format!(
             "restore a backup with `rconctl volume import --node {destination} {name} FILE`, then run `rconctl volume adopt {name} {destination}`"
-        );
+        ));
         return Err(Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` is on node {source}, which {gone}")).hint(hint));
     }
     if is_down(state, to) {
@@ -313,7 +321,7 @@ fn lacking_volume(state: &State, slot: &v1::VolumeClaim, node: NodeId) -> Option
 }
 
 /// The current template of a claim's service, if it still mounts the volume.
-pub(super) fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
+pub(crate) fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
     let mounts_it =
         |template: &&v1::Template| mounts::of_slot(state, template, claim.slot, claim.node()).iter().any(|used| used.name == claim.name);
     mounts::current_template(state, &claim.service).filter(mounts_it)

@@ -102,6 +102,11 @@ impl Marks {
         self.dir.join(REPLICA).exists() && !is_mounted(&self.dir.join("_data"))
     }
 
+    /// Before the volume is emptied on purpose, so that it does not count as lost.
+    pub(crate) fn forget_files(&self) -> Result<(), EngineError> {
+        self.remove(&[HAD_FILES, LOST])
+    }
+
     pub(crate) fn had_files(&self) -> bool {
         self.dir.join(HAD_FILES).exists()
     }

@@ -42,7 +42,8 @@ impl Standbys<'_> {
             let oldest = generations.map(|generation| v1::Term { epoch: generation.epoch, index: generation.index }).min();
             oldest > record.step && oldest.is_some_and(|oldest| oldest.epoch >= self.state.epoch())
         };
-        let adopted = || v1::Replication { term: self.next_term(record), promoted: None, ..self.enter(record, ReplicationPhase::Active) };
+        let active = || self.enter(record, ReplicationPhase::Active);
+        let adopted = || v1::Replication { term: self.next_term(record), promoted: None, rollback_to: 0, ..active() };
         self.copies(record).iter().any(is_adopted).then(adopted)
     }
 
@@ -69,6 +70,7 @@ impl Standbys<'_> {
         let unknown = self.images(record.id).map(|(node, _)| node).filter(|node| record.nodes().all(|other| other != *node));
         known.former_ids.extend(unknown.map(rcon_proto::convert::id_bytes));
         let is_plain = |copy: &&v1::VolumeCopy| copy.used && !is_unavailable(self.state, copy);
+        let has_volumes = self.image(record.id, record.primary()).is_some_and(|image| !image.live_volumes.is_empty());
         let phase = match live[..] {
             // If it was sealed in this very step, only the recorded standby could have been promoted, and that has reported.
             [(node, image)] if (!image.sealed || image.is_sealed_in(record)) && record.primary() == Some(node) => {
@@ -83,6 +85,8 @@ impl Standbys<'_> {
             }
             [] if term == record.term => match record.phase() {
                 ReplicationPhase::Promoting | ReplicationPhase::Converting => record.phase(),
+                // The primary had not begun the rollback, and nobody waits for it any more.
+                _ if record.rollback_to != 0 && has_volumes => ReplicationPhase::Active,
                 // The volumes were converted back after the backup.
                 _ if self.is_ready(record.primary()) && self.copies(record).iter().all(is_plain) => return Some(store(detached(&known))),
                 _ => ReplicationPhase::Active,
