@@ -52,7 +52,8 @@ fn ports_from_before_the_upgrade_stay_open_and_status_lists_them_until_the_firew
 
     assert_eq!(run_named_commands(&cluster, "h1", &status()), 3);
     eventually("status has no port left", || {
-        ensure!(!status().contains("firewall"));
+        let status = status();
+        ensure!(!status.contains("firewall"), "{status}");
         Ok(())
     });
 }

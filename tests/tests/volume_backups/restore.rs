@@ -114,7 +114,7 @@ fn no_backup_succeeds_in_a_damaged_repository_until_it_is_repaired() {
     let repair = format!("set -a; . {}; {restic} repair index && {restic} repair snapshots --forget", repository.env_file.display());
     shell(&cluster, "h1", &repair).unwrap();
     h1.line("volume backup check --all").unwrap();
-    assert_eq!(h1.line("volume backup ls -q data").unwrap(), "");
+    assert!(h1.fail(&["volume", "restore", "data"]).unwrap().contains("of its 12000000 bytes"));
     h1.line("volume backup create data").unwrap();
     write(h1, "db", "overwritten");
     h1.line("volume restore data").unwrap();

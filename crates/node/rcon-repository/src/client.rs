@@ -75,7 +75,7 @@ impl Client {
 
     /// Fills an empty directory, sets its owner, mode and attributes, and syncs it.
     pub async fn restore_directory(&mut self, backup_id: &str, empty_directory: &Path) -> Result<(), Failure> {
-        let hint = "if `rconctl volume backup check --all` finds damage, choose an earlier backup with --at";
+        let hint = "if the repository has lost data, choose another backup with --at; `rconctl volume backup check --all` looks for damage";
         let restored = self.call(Operation::Restore { id: backup_id.into(), directory: empty_directory.into() }, &mut empty()).await;
         restored.map_err(|failure| if failure.hint.is_some() { failure } else { failure.hint(hint) })
     }

@@ -4,13 +4,15 @@ use std::path::{Path, PathBuf};
 use std::{fs, io::Write, iter};
 
 use rustic_core::repofile::{Node, SnapshotFile};
-use rustic_core::{ErrorKind, Id, LocalDestination, LsOptions, OpenStatus, Repository, RestoreOptions, RusticError, RusticResult};
+use rustic_core::{
+    ErrorKind, Id, IndexedFullStatus, LocalDestination, LsOptions, OpenStatus, Repository, RestoreOptions, RusticError, RusticResult,
+};
 
 use crate::{Error, snapshot};
 
 pub(crate) fn directory(repository: Repository<OpenStatus>, id: &str, directory: &Path) -> Result<(), Error> {
-    let (snapshot, repository) = (repository.get_file::<SnapshotFile>(&id.parse::<Id>()?.into())?, repository.to_indexed()?);
-    let (root, everything) = (repository.node_from_path(snapshot.tree, &snapshot::root(&snapshot))?, LsOptions::default());
+    let ((snapshot, repository), everything) = (open_whole(repository, id)?, LsOptions::default());
+    let root = repository.node_from_path(snapshot.tree, &snapshot::root(&snapshot))?;
     if !root.is_dir() || fs::read_dir(directory)?.next().is_some() {
         return Err(format!("the backup is no directory, or `{}` is not empty", directory.display()).into());
     }
@@ -27,8 +29,23 @@ pub(crate) fn directory(repository: Repository<OpenStatus>, id: &str, directory:
 }
 
 pub(crate) fn stream(repository: Repository<OpenStatus>, id: &str, output: &mut impl Write) -> RusticResult<()> {
-    let (snapshot, repository) = (repository.get_file::<SnapshotFile>(&id.parse::<Id>()?.into())?, repository.to_indexed()?);
+    let (snapshot, repository) = open_whole(repository, id)?;
     repository.dump(&repository.node_from_path(snapshot.tree, &snapshot::root(&snapshot).join("dump"))?, output)
+}
+
+/// Refuses a backup that lacks data. `restic repair snapshots` cuts lost parts out of files, and keeps the tags and the summary.
+fn open_whole(repository: Repository<OpenStatus>, id: &str) -> RusticResult<(SnapshotFile, Repository<IndexedFullStatus>)> {
+    let (snapshot, repository) = (repository.get_file::<SnapshotFile>(&id.parse::<Id>()?.into())?, repository.to_indexed()?);
+    let (stored, mut found) = (snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed), 0);
+    for entry in repository.ls(&repository.node_from_path(snapshot.tree, Path::new(""))?, &LsOptions::default())? {
+        for blob in entry?.1.content.iter().flatten() {
+            found += u64::from(repository.get_index_entry(blob)?.data_length());
+        }
+    }
+    if found < stored {
+        return Err(RusticError::new(ErrorKind::Verification, format!("the backup has only {found} of its {stored} bytes")));
+    }
+    Ok((snapshot, repository))
 }
 
 /// No path leads through a link if each name is one component, no path comes twice, and only directories have children.

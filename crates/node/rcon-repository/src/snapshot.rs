@@ -27,11 +27,8 @@ pub(crate) fn from_backup(backup: &StoredBackup) -> Result<SnapshotFile, jiff::E
     Ok(snapshot)
 }
 
-/// None for the snapshots of others, and for those from which `restic repair` has cut lost data.
+/// None for the snapshots of others.
 pub(crate) fn to_backup(snapshot: &SnapshotFile) -> Option<StoredBackup> {
-    if snapshot.tags.contains("repaired") {
-        return None;
-    }
     let tag = |key: &str| snapshot.tags.iter().find_map(|tag| tag.strip_prefix(&format!("rcon.{key}=")).map(str::to_owned));
     Some(StoredBackup {
         id: snapshot.id.to_hex().to_string(),

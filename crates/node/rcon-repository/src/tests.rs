@@ -378,13 +378,3 @@ fn an_error_that_rustic_unwraps_is_shown_without_its_structure() {
         r#"called `Result::unwrap()` on an `Err` value: RusticError { guidance: "data/b7 is missing", backtrace: Some([{ fn: "f" }]) }"#;
     assert_eq!([panic, "other"].map(crate::child::unwrapped_error), ["data/b7 is missing", "other"]);
 }
-
-#[test]
-fn a_dump_has_a_path_of_its_own_and_a_repaired_snapshot_is_no_backup() {
-    let dump = v1::StoredBackup { name: "data".into(), kind: v1::BackupKind::Dump.into(), ..Default::default() };
-    let mut stored = crate::snapshot::from_backup(&dump).unwrap();
-    assert_eq!(crate::snapshot::root(&stored), std::path::Path::new("/dumps/data"));
-    assert!(crate::snapshot::to_backup(&stored).is_some());
-    stored.tags.add("repaired".into());
-    assert_eq!(crate::snapshot::to_backup(&stored), None);
-}
