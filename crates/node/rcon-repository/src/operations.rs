@@ -38,10 +38,14 @@ pub(crate) fn execute(request: Request, input: Box<dyn io::Read + Send>, output:
                 backend.held.locked().insert(*parent.snapshot.id, parent.file);
             }
             let source = directory.map_or_else(|| Ok(Source::stream(input, &root)), |directory| Source::directory(&directory, &root))?;
-            let snapshot = Box::new(open(closed, &access)?.to_indexed_ids()?.archive(&options, &source, *snapshot, &[root])?);
+            let repository = open(closed, &access)?.to_indexed_ids()?;
+            let mut snapshot = Box::new(snapshot::with_size(repository.archive(&options, &source, *snapshot, &[root])?));
             let has_errors = snapshot.summary.as_ref().is_none_or(|summary| summary.error_count > 0);
             let error = has_errors.then(|| FIRST_READ_ERROR.get().cloned().unwrap_or_default());
-            let file = backend.held.locked().remove(&*snapshot.id).ok_or("rustic has written no snapshot")?;
+            backend.held.locked().clear();
+            repository.save_snapshots(vec![(*snapshot).clone()])?;
+            let (id, file) = backend.held.locked().pop_first().ok_or("rustic has written no snapshot")?;
+            snapshot.id = id.into();
             to_writer(output, &Staged { snapshot, file, error })?;
         }
         Operation::Commit(staged) => to_writer(output, &commit(open(closed, &access)?, &backend, staged)?)?,

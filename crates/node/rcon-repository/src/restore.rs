@@ -33,10 +33,10 @@ pub(crate) fn stream(repository: Repository<OpenStatus>, id: &str, output: &mut 
     repository.dump(&repository.node_from_path(snapshot.tree, &snapshot::root(&snapshot).join("dump"))?, output)
 }
 
-/// Refuses a backup that lacks data. `restic repair snapshots` cuts lost parts out of files, and keeps the tags and the summary.
+/// Refuses a backup that lacks data. `restic repair snapshots` cuts lost parts out of files, and keeps the tags.
 fn open_whole(repository: Repository<OpenStatus>, id: &str) -> RusticResult<(SnapshotFile, Repository<IndexedFullStatus>)> {
     let (snapshot, repository) = (repository.get_file::<SnapshotFile>(&id.parse::<Id>()?.into())?, repository.to_indexed()?);
-    let (stored, mut found) = (snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed), 0);
+    let (stored, mut found) = (snapshot::to_backup(&snapshot).map_or(0, |backup| backup.size_bytes), 0);
     for entry in repository.ls(&repository.node_from_path(snapshot.tree, Path::new(""))?, &LsOptions::default())? {
         for blob in entry?.1.content.iter().flatten() {
             found += u64::from(repository.get_index_entry(blob)?.data_length());

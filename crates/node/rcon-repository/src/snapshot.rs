@@ -27,6 +27,12 @@ pub(crate) fn from_backup(backup: &StoredBackup) -> Result<SnapshotFile, jiff::E
     Ok(snapshot)
 }
 
+/// Records the size of the files in a tag, which restic keeps when it rewrites a snapshot.
+pub(crate) fn with_size(mut snapshot: SnapshotFile) -> SnapshotFile {
+    snapshot.tags.add(format!("rcon.bytes={}", snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed)));
+    snapshot
+}
+
 /// None for the snapshots of others.
 pub(crate) fn to_backup(snapshot: &SnapshotFile) -> Option<StoredBackup> {
     let tag = |key: &str| snapshot.tags.iter().find_map(|tag| tag.strip_prefix(&format!("rcon.{key}=")).map(str::to_owned));
@@ -39,7 +45,7 @@ pub(crate) fn to_backup(snapshot: &SnapshotFile) -> Option<StoredBackup> {
         owner: tag("owner")?,
         hostname: snapshot.hostname.clone(),
         taken_ms: snapshot.time.timestamp().as_millisecond().try_into().ok()?,
-        size_bytes: snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed),
+        size_bytes: tag("bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(0),
         added_bytes: snapshot.summary.as_ref().map_or(0, |summary| summary.data_added_packed),
     })
 }
