@@ -31,7 +31,7 @@ use crate::{connect::Agent, report::Outcome};
 #[command(defer = true)]
 pub enum Volume {
     /// Create a volume
-    Create(create::Args),
+    Create(Box<create::Args>),
     /// List volumes
     #[command(alias = "list")]
     Ls(ls::Args),
@@ -76,7 +76,7 @@ impl Volume {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
-            Self::Create(args) => create::run(args, agent).await,
+            Self::Create(args) => create::run(*args, agent).await,
             Self::Ls(args) => ls::run(args, agent).await,
             Self::Inspect(args) => inspect::run(args, agent).await,
             Self::Rm(args) => rm::run(args, agent).await,
